@@ -74,8 +74,9 @@ func (s *testServer) wantDump(copyID string) {
 	}
 }
 
-// testRecovery restores the latest backup of the server from into the server to,
-// and checks that copies from before and after that backup are usable.
+// testRecovery backs up a server with the configuration from, restores the latest
+// backup with the configuration to, and checks that copies from before and after
+// that backup are usable.
 func testRecovery(t *testing.T, from, to Config) {
 	s := openIdle(t, from)
 	before := s.retainDump()

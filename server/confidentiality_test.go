@@ -24,8 +24,8 @@ import (
 const (
 	writeOnlyMarker = "canary-write-only" // no token may read it
 	appValueMarker  = "canary-app-value"  // tokens that can deploy its app may read it
-	// otherAppName is an app that the limited token cannot access. All names that belong to
-	// it contain its name.
+	// otherAppName is an app that the limited token cannot access. The names of all
+	// its resources contain this name.
 	otherAppName = "payroll"
 	// hostileText is what the node reports wherever it can send text.
 	hostileText = `"><hostile-node>`
@@ -36,7 +36,7 @@ type canaryFleet struct {
 	*testServer
 	agent     *servertest.Agent
 	writeOnly []string
-	// params holds the values of path parameters, by the path segment before them.
+	// params holds the values of path parameters, keyed by the preceding path segment.
 	params map[string][]string
 }
 

@@ -50,7 +50,7 @@ type Config struct {
 	// in bytes. The default is 256 GiB.
 	MaxTransferSize int64
 	// AgentBinaryDirs are searched at startup for agent binaries, which become the
-	// bundled release. By default there is none.
+	// bundled release. By default, no directory is searched.
 	AgentBinaryDirs []string
 
 	// AgentURL is the URL at which nodes reach the agent API. The default is
@@ -137,7 +137,8 @@ var defaultIntervals = Intervals{
 	StreamMaxAge: 5 * time.Minute,
 }
 
-// maxRetentionDays is the most days that fit in a time.Duration, about 292 years.
+// maxRetentionDays is the largest number of days that fits in a time.Duration, about
+// 292 years.
 const maxRetentionDays = int(math.MaxInt64 / (24 * time.Hour))
 
 func (c Config) withDefaults() (Config, error) {

@@ -208,8 +208,8 @@ func TestStartRemovesTempFiles(t *testing.T) {
 	}
 }
 
-// unprivilegedDirEnv passes the data directory to the child process of the test
-// below.
+// unprivilegedDirEnv passes the data directory to the child process of
+// TestUnreadableFileErrorSuggestsChown.
 const unprivilegedDirEnv = "BECKON_TEST_UNPRIVILEGED_DIR"
 
 // If root restores a file, an unprivileged server cannot read it. The error

@@ -28,7 +28,7 @@ type job struct {
 	run      func(context.Context) error
 }
 
-// runServerJobs does the background work of every server until ctx is done.
+// runServerJobs does the background work that every server runs, until ctx is done.
 // Work that reads or changes a server's own memory or files belongs here.
 func (s *Server) runServerJobs(ctx context.Context) {
 	var wg sync.WaitGroup
@@ -59,7 +59,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 
 // runLeaderJobs does the background work of the leader until ctx is done. It is
 // called each time this server becomes the leader. The work must remain correct
-// if the previous leader has not quite stopped.
+// if the previous leader has not stopped yet.
 func (s *Server) runLeaderJobs(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -20,7 +20,8 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 		if empty, err = vault.IsEmpty(tx); err != nil {
 			return err
 		}
-		// Tokens alone do not show use, because operators can sign in with OpenID Connect.
+		// A database can be in use without any operator token, because operators can
+		// sign in with OpenID Connect.
 		return tx.QueryRow(`
 			SELECT EXISTS (SELECT 1 FROM operator_tokens) OR EXISTS (SELECT 1 FROM nodes)
 				OR EXISTS (SELECT 1 FROM audit)`).Scan(&used)
@@ -53,8 +54,8 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 // handshakeRefreshTimeout limits how long a TLS handshake waits for the database.
 const handshakeRefreshTimeout = time.Second
 
-// fleetCertificate returns this server's certificate, whose chain reflects a CA
-// rotation on another server.
+// fleetCertificate returns this server's certificate, after reloading the keys in
+// case another server has rotated the CA.
 func (s *Server) fleetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	ctx, cancel := context.WithTimeout(hello.Context(), handshakeRefreshTimeout)
 	defer cancel()

@@ -31,9 +31,9 @@ func writeSecretKey(t *testing.T, seed byte) string {
 	return path
 }
 
-// configsSharing returns the configurations of two servers on the database at url,
+// sharedConfigs returns the configurations of two servers on the database at url,
 // each with an empty data directory and its own copy of the secret key.
-func configsSharing(t *testing.T, url string) (a, b Config) {
+func sharedConfigs(t *testing.T, url string) (a, b Config) {
 	t.Helper()
 	a = Config{
 		DataDir: t.TempDir(), Database: url, Storage: t.TempDir(), SecretKeyFile: writeSecretKey(t, 1),
@@ -47,7 +47,7 @@ func configsSharing(t *testing.T, url string) (a, b Config) {
 func TestSimultaneousFirstStart(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	a, b := configsSharing(t, storetest.Postgres(t))
+	a, b := sharedConfigs(t, storetest.Postgres(t))
 	var servers [2]*Server
 	var tokens [2]string
 	var errs [2]error
@@ -81,7 +81,7 @@ func TestSimultaneousFirstStart(t *testing.T) {
 
 func TestSharedServerNeedsTheSecretKey(t *testing.T) {
 	t.Parallel()
-	a, b := configsSharing(t, storetest.MigratedPostgres(t))
+	a, b := sharedConfigs(t, storetest.MigratedPostgres(t))
 	wantRefused := func(keyFile, want string) {
 		t.Helper()
 		b.SecretKeyFile = keyFile
@@ -102,10 +102,11 @@ func TestSharedServerNeedsTheSecretKey(t *testing.T) {
 	wantRefused(writeSecretKey(t, 2), "is not in the file")
 }
 
-// Each kind of access to a server is the first after a rotation step on the other.
+// After each rotation step on server a, the very next request to server b must
+// reflect that step. The test uses a different kind of request each time.
 func TestCARotationAppliesToAllServers(t *testing.T) {
 	t.Parallel()
-	cfgA, cfgB := configsSharing(t, storetest.MigratedPostgres(t))
+	cfgA, cfgB := sharedConfigs(t, storetest.MigratedPostgres(t))
 	cfgB.Intervals.Sweep = time.Hour // no background refresh
 	a, b := startServer(t, cfgA), startServer(t, cfgB)
 	b.token = a.token
@@ -169,7 +170,7 @@ func TestRestoreWithSeveralServers(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	url := storetest.Postgres(t)
-	cfgA, cfgB := configsSharing(t, url)
+	cfgA, cfgB := sharedConfigs(t, url)
 	var data []byte
 	var ca api.CA
 	t.Run("before", func(t *testing.T) {

@@ -24,7 +24,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		m := &mutationChecker{startServer(t, Config{Database: url}), map[string]bool{}}
 		if !m.store.Bus().Shared() {
-			m.requireEarlyResponses()
+			m.requireResponseInCommit()
 		}
 		m.checkEnrollmentRoutes()
 		nodeID, _ := m.join("web")
@@ -53,10 +53,10 @@ type mutationChecker struct {
 	covered map[string]bool // by method and route
 }
 
-// requireEarlyResponses fails requests that commit an idempotency key without a
+// requireResponseInCommit fails requests that commit an idempotency key without a
 // response, which a crash could then lose. It relies on the audit entry being the last
 // write of the transaction, and needs SQLite.
-func (m *mutationChecker) requireEarlyResponses() {
+func (m *mutationChecker) requireResponseInCommit() {
 	execSQL(m.t, m.store, `
 		CREATE TRIGGER require_response BEFORE INSERT ON audit
 		WHEN NEW.outcome = 'ok' AND EXISTS (SELECT 1 FROM idempotency_keys WHERE status = 0)

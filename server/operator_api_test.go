@@ -110,7 +110,7 @@ var sampleBodies = map[string][]string{
 }
 
 // addBuildFixtures creates a build, a webhook, a git credential and an image. It
-// returns the request target for each route that takes one of them or node.
+// returns the request target for each route that refers to one of them or to node.
 func (s *testServer) addBuildFixtures(node string) map[string]string {
 	s.t.Helper()
 	build, webhook := "/api/v1/builds/"+s.startBuild("site", node), "/api/v1/apps/site/webhook"

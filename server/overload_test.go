@@ -68,7 +68,7 @@ func TestOverload(t *testing.T) {
 		return s.send(http.DefaultClient, "GET", s.operatorURL+path, "", http.Header{"Authorization": {"Bearer " + token}})
 	}
 
-	// A node.
+	// One node floods the server.
 	heartbeat(noisy).decode(t, 200, new(any))
 	if err := s.svc.Presence.Flush(t.Context()); err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func TestOverload(t *testing.T) {
 	stop()
 	heartbeat(noisy).decode(t, 200, new(any))
 
-	// An operator token.
+	// One operator token floods the server.
 	var token api.CreatedOperatorToken
 	s.asAdmin("POST", api.CreateOperatorToken.Path, `{"name": "ci", "scope": "read"}`).decode(t, 201, &token)
 	get(api.GetStatus.Path, token.Token).decode(t, 200, new(any))
@@ -100,7 +100,7 @@ func TestOverload(t *testing.T) {
 	get(api.GetStatus.Path, s.token).decode(t, 200, new(any))
 	stop()
 
-	// An address, which valid clients share.
+	// Anonymous requests flood the server from an address that valid clients also use.
 	stop = flood(t, &limiters.Anonymous, "127.0.0.1")
 	get(api.GetStatus.Path, "bkn_op_guess").wantShed(t, "invalid token")
 	s.send(s.client(true, nil), "POST", s.agentURL+api.Join.Path, "{}", nil).wantShed(t, "join")

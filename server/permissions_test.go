@@ -99,7 +99,7 @@ func (s *testServer) operatorCallers() (callers []routeCaller) {
 	for _, scope := range []string{"read", "operate", "deploy", "admin"} {
 		all, limited = append(all, scope, scope+"+limited"), append(limited, scope+"+limited")
 		add(scope, s.tokenWithScope(api.Scope(scope)), api.InsufficientScope, all...)
-		if scope != "admin" { // which cannot be limited
+		if scope != "admin" { // an admin token cannot be limited to apps
 			var created api.CreatedOperatorToken
 			body := fmt.Sprintf(`{"name": %q, "scope": %[1]q, "apps": ["shop"]}`, scope)
 			s.asAdmin("POST", api.CreateOperatorToken.Path, body).decode(s.t, 201, &created)

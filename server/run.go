@@ -23,8 +23,8 @@ type Listeners struct {
 	OperatorsTLS bool         // serve the operator API over TLS
 }
 
-// flushTimeout is how long storing buffered state may take at shutdown. With
-// shutdownTimeout, it stays below the ten seconds that Docker allows.
+// flushTimeout is how long storing buffered state may take at shutdown. Together
+// with shutdownTimeout, it is below Docker's default stop timeout of ten seconds.
 const flushTimeout = 6 * time.Second
 
 // Run serves both APIs and runs the background jobs until ctx is done, a
@@ -79,7 +79,7 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 }
 
 // flushBuffers stores the state that services buffer in memory. It has its own
-// timeout, because a stalled client can use up the one for in-flight requests.
+// timeout, because a stalled client can use up the timeout for in-flight requests.
 func (s *Server) flushBuffers() {
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()

@@ -168,8 +168,8 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 	return s, nil
 }
 
-// openStore opens the database. It creates it only for a new data directory, because
-// a missing database otherwise indicates data loss.
+// openStore opens the database. It creates the database only for a new data
+// directory, because a missing database otherwise indicates data loss.
 func openStore(ctx context.Context, cfg Config) (*store.Store, error) {
 	if pki.Initialized(cfg.DataDir) {
 		if err := store.CheckExists(cfg.Database); err != nil {

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// shutdownTimeout is how long in-flight requests may take when the only server
-	// shuts down. It is below the five seconds that net/http would wait for a
-	// connection that never sent a request.
+	// shutdownTimeout is how long in-flight requests may take at shutdown if no
+	// other server is online. It is below the five seconds that net/http would wait
+	// for a connection that never sent a request.
 	shutdownTimeout = 3 * time.Second
 	// drainTimeout replaces shutdownTimeout if other servers are online, because the
 	// wait then causes no downtime.

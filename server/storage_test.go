@@ -77,7 +77,7 @@ func TestStorageInDirectory(t *testing.T) {
 func TestRejectedStorageLeavesDatabaseWithoutKeys(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	cfg, _ := configsSharing(t, storetest.Postgres(t))
+	cfg, _ := sharedConfigs(t, storetest.Postgres(t))
 	if err := os.WriteFile(filepath.Join(cfg.Storage, "storage.id"), []byte("other\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

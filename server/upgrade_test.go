@@ -15,7 +15,8 @@ func (m *mutationChecker) checkUpgradeRoute() {
 	m.checkRoute("POST", "/upgrades", "", `{"version": "8.0.0", "nodes": ["upgraded"]}`)
 }
 
-// An agent that gets 426 and does not hold the session can still be the canary.
+// An agent can be the canary even if its protocol is unsupported (426) and it is not
+// the node's active session.
 func TestUpgradeEndpointsAcceptAnyAgent(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})

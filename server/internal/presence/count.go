@@ -7,11 +7,11 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// changeLog lists the latest nodes whose presence or transport changed for a
+// changeLog lists the nodes whose presence or transport recently changed for a
 // reason other than the passage of time.
 type changeLog struct {
 	total  int64
-	recent [1024]string // node IDs, indexed by their number modulo the length
+	recent [1024]string // node IDs, in a ring buffer
 }
 
 func (l *changeLog) add(nodeID string) {
@@ -27,14 +27,15 @@ type Counter struct {
 	byTransport map[string]int
 	added       []string // nodes that are not counted yet
 
-	// The counts are valid under these conditions, up to this entry of the change log.
-	conditions  countConditions
+	// The counts are valid for these parameters and this period. They include the
+	// change log up to entry number changes.
+	params      countParams
 	from, until time.Time
 	changes     int64
 }
 
-// countConditions holds what the presence of every node depends on.
-type countConditions struct {
+// countParams holds the values that affect the presence of every node.
+type countParams struct {
 	tracker      *Tracker
 	offlineAfter time.Duration
 	grace        int64
@@ -60,7 +61,7 @@ func (c *Counter) Add(n Stored) {
 	c.Remove(n.ID)
 	c.nodes[n.ID], c.added = &countedNode{Stored: n}, append(c.added, n.ID)
 	if len(c.added) > len(c.nodes) { // counting all nodes is cheaper
-		c.added, c.conditions = nil, countConditions{}
+		c.added, c.params = nil, countParams{}
 	}
 }
 
@@ -84,16 +85,16 @@ func (c *Counter) tally(n *countedNode, delta int) {
 }
 
 // Count counts the nodes of c by presence, and the online ones by transport. It
-// looks up only the nodes that have changed, unless one may have timed out since
-// it last looked up all of them.
+// looks up only the nodes that have changed, unless a node may have timed out since
+// the last full count.
 func (t *Tracker) Count(c *Counter) (byPresence map[api.Presence]int, byTransport map[string]int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now, log := t.clock(), &t.changes
-	conditions := countConditions{t, t.OfflineAfter(), t.graceLocked(now)}
-	if c.conditions != conditions || now.Before(c.from) || !now.Before(c.until) ||
+	params := countParams{t, t.OfflineAfter(), t.graceLocked(now)}
+	if c.params != params || now.Before(c.from) || !now.Before(c.until) ||
 		log.total-c.changes > int64(len(log.recent)) {
-		c.conditions, c.until = conditions, now.Add(conditions.offlineAfter)
+		c.params, c.until = params, now.Add(params.offlineAfter)
 		for _, n := range c.nodes {
 			t.countLocked(c, n, now)
 		}
@@ -111,8 +112,8 @@ func (t *Tracker) Count(c *Counter) (byPresence map[api.Presence]int, byTranspor
 	return maps.Clone(c.byPresence), maps.Clone(c.byTransport)
 }
 
-// countLocked counts a node again, and limits c.until to when time alone could
-// change its presence.
+// countLocked counts a node again, and lowers c.until to the next time at which its
+// presence could change without a heartbeat.
 func (t *Tracker) countLocked(c *Counter, n *countedNode, now time.Time) {
 	c.tally(n, -1)
 	lastSeen, transport := n.LastSeen, ""
@@ -130,15 +131,16 @@ func (t *Tracker) countLocked(c *Counter, n *countedNode, now time.Time) {
 	c.tally(n, 1)
 }
 
-// limit lowers c.until to when a heartbeat at the given time, if any, stops counting
-// as recent. One from before the clock was set back has yet to start.
+// limit lowers c.until to the next time at which heartbeat, which may be nil, starts
+// or stops counting as recent. If the clock was set back, a heartbeat can be so far
+// in the future that it is not recent yet.
 func (c *Counter) limit(heartbeat *time.Time, now time.Time) {
 	if heartbeat == nil {
 		return
 	}
-	next := heartbeat.Add(-c.conditions.offlineAfter)
+	next := heartbeat.Add(-c.params.offlineAfter)
 	if next.Before(now) {
-		next = heartbeat.Add(c.conditions.offlineAfter)
+		next = heartbeat.Add(c.params.offlineAfter)
 		if !next.After(now) {
 			return
 		}

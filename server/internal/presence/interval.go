@@ -13,15 +13,17 @@ import (
 )
 
 const (
-	// nodesPerStep is how many nodes each multiple of the default interval serves.
+	// The heartbeat interval grows by its default value for every nodesPerStep nodes.
 	nodesPerStep = 5000
-	// maxAdaptiveInterval still lets heartbeats deliver every metrics sample.
+	// maxAdaptiveInterval is the longest interval at which heartbeats still deliver
+	// every metrics sample.
 	maxAdaptiveInterval = api.MetricsInterval
 	// reconnectTimePerNode allows for the TLS handshakes and first requests of a fleet
-	// that reconnects at once. One core needs about half as long.
+	// that reconnects at once. A server with one CPU core needs about half this time.
 	reconnectTimePerNode = 10 * time.Millisecond
 	// longestSetting names the row of the settings table that holds
-	// intervals.longest in seconds. It is absent until that exceeds the default.
+	// intervals.longest in seconds. The row is absent until the interval exceeds the
+	// default.
 	longestSetting = "longest_heartbeat_interval_s"
 )
 
@@ -32,8 +34,8 @@ func IntervalFor(nodes int) time.Duration {
 	return min(time.Duration(steps)*api.HeartbeatInterval, maxAdaptiveInterval)
 }
 
-// intervals holds the heartbeat intervals in use. An agent learns of a change only
-// with its next heartbeat, so timeouts are based on the longest of them.
+// intervals holds the heartbeat intervals in use. An agent receives a new interval
+// only with its next heartbeat, so timeouts are based on the longest interval.
 type intervals struct {
 	fixed   time.Duration // 0 if the interval depends on the size of the fleet
 	current atomic.Int64  // sent to agents
@@ -47,7 +49,7 @@ type intervals struct {
 func (t *Tracker) Interval() time.Duration { return time.Duration(t.intervals.current.Load()) }
 
 // LongestInterval returns the longest heartbeat interval that an agent may be
-// using. It exceeds [Tracker.Interval] for a while after that was shortened.
+// using. It exceeds [Tracker.Interval] for a while after the interval was shortened.
 func (t *Tracker) LongestInterval() time.Duration { return time.Duration(t.intervals.longest.Load()) }
 
 // OfflineAfter returns the time without a heartbeat after which a node is offline.

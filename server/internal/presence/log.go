@@ -29,12 +29,13 @@ const (
 )
 
 // statusLog is a server's position in the table node_status_log, through which
-// the servers on a PostgreSQL database share node status. Each appends what it
-// learns and merges what the others append. See ADR 46.
+// the servers on a PostgreSQL database share node status. Each server appends the
+// status that it receives from agents and merges what the other servers append. See
+// ADR 46.
 type statusLog struct {
 	writer string // this process
 
-	announced atomic.Int64 // counts the reasons to read the log
+	announced atomic.Int64 // incremented whenever the log may have new rows
 	applied   atomic.Int64 // value of announced before the last successful read
 	wakeup    chan struct{}
 	reading   contextMutex
@@ -110,7 +111,7 @@ func (t *Tracker) Run(ctx context.Context) {
 }
 
 // Sync waits until t has the status that any server stored before the call. That
-// includes the effects on decisions of every heartbeat that has had a response.
+// includes the [report] of every heartbeat to which a server has responded.
 func (t *Tracker) Sync(ctx context.Context) error {
 	if t.log != nil && t.store.Bus().Sync(ctx) != nil {
 		t.log.announced.Add(1)
@@ -273,7 +274,7 @@ func (t *Tracker) flushLog(ctx context.Context) error {
 }
 
 // markExpiring marks nodes as changed if their status is about to be deleted from
-// the log. It discards those that are no longer members instead.
+// the log. If a node was revoked or has left, it discards the node's state instead.
 func (t *Tracker) markExpiring(ctx context.Context, now time.Time) error {
 	expiring := t.selectNodes(func(l logState) bool { return now.Sub(l.at).Abs() >= logRetention })
 	if len(expiring) == 0 {
@@ -347,7 +348,8 @@ func (t *Tracker) appendLog(ctx context.Context, nodeIDs []string, streams strea
 	return nil
 }
 
-// deleteExpired leaves a margin for the time since [Tracker.markExpiring].
+// deleteExpired deletes expired batches. It leaves a margin for the time since
+// [Tracker.markExpiring].
 func deleteExpired(tx *store.Tx) error {
 	const age = logRetention + logTimeout
 	_, err := tx.Exec(`DELETE FROM node_status_log WHERE created_at NOT BETWEEN $1 AND $2`,

@@ -44,7 +44,7 @@ type SampleRecorder interface {
 }
 
 // New returns a Tracker that expects a heartbeat from each node every interval.
-// If that is 0, it depends on the size of the fleet; see [Tracker.UpdateInterval].
+// If interval is 0, the size of the fleet determines it; see [Tracker.UpdateInterval].
 // protocol is the range of versions that the server supports. The caller must run
 // [Tracker.Run].
 func New(

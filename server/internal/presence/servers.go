@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// serverTimeout is the age of its last batch at which a server counts as stopped.
+	// serverTimeout is how long after its last batch a server counts as stopped.
 	serverTimeout = 10 * time.Second
 	// minOutage is how long flushing must fail or stall to count as an outage.
 	minOutage = 5 * time.Second
@@ -16,7 +16,7 @@ const (
 	maxClockSkew = 10 * time.Second
 )
 
-// server is what the log shows about a server process.
+// server is the state of a server process according to the log.
 type server struct {
 	seq     int64           // of its last batch
 	at      time.Time       // of its last batch
@@ -93,8 +93,8 @@ func (t *Tracker) streamLoggedLocked(nodeID string, now time.Time) bool {
 	return false
 }
 
-// graceLocked returns a time in Unix milliseconds. A node that was last seen after
-// it may be healthy even if it has timed out.
+// graceLocked returns the cutoff of the grace period in Unix milliseconds. A node
+// that was last seen after it may be healthy even if it has timed out.
 //
 // That applies to all nodes while the servers have been listening too briefly. For
 // one reconnect period after a server stops, it applies to the nodes that were

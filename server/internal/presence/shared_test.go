@@ -41,8 +41,8 @@ func elapse(t *testing.T, d time.Duration, servers ...*servertest.Fleet) {
 	}
 }
 
-// numbered returns a heartbeat that reports whether Docker is available.
-func numbered(seq int64, docker bool) api.HeartbeatRequest {
+// heartbeatWithSeq returns a heartbeat that reports whether Docker is available.
+func heartbeatWithSeq(seq int64, docker bool) api.HeartbeatRequest {
 	return api.HeartbeatRequest{
 		Seq: seq, TransportStatus: &api.TransportStatus{Transport: "long_poll"},
 		Health: &api.Health{
@@ -91,7 +91,7 @@ func TestServersShowTheSameNode(t *testing.T) {
 	a, b := servertest.Pair(t)
 	onA := a.Join(t, "web")
 	onB, id := onA.WithServer(b), onA.ID
-	first := numbered(1, true)
+	first := heartbeatWithSeq(1, true)
 	first.Hello = &api.Hello{Capabilities: api.Capabilities(), Runtimes: map[string]string{"docker": "29"}}
 	onA.Heartbeat(t, first)
 	if n := b.Node(t, id); n.Presence != api.Online || n.Hello == nil || n.Health == nil {
@@ -102,7 +102,7 @@ func TestServersShowTheSameNode(t *testing.T) {
 	batches := a.Count(t, `FROM node_status_log`)
 	for i, agent := range []*servertest.Agent{onB, onA, onB, onA} {
 		a.Clock.Advance(time.Second)
-		req := numbered(int64(2+i), true)
+		req := heartbeatWithSeq(int64(2+i), true)
 		req.Process = &api.ProcessStats{Goroutines: 10 + i}
 		if i == 2 {
 			req.Metrics = &api.Metrics{Node: &api.NodeMetrics{DiskUsed: new(int64(256 << 30))}}
@@ -125,19 +125,19 @@ func TestServersShowTheSameNode(t *testing.T) {
 	}
 	wantEvents(t, a, "node_online", 1)
 
-	onB.Heartbeat(t, numbered(6, false))
+	onB.Heartbeat(t, heartbeatWithSeq(6, false))
 	if c := servertest.Condition(t, a.Node(t, id), api.ConditionDocker); c.Status != api.ConditionFalse {
 		t.Errorf("before a flush: condition = %+v, want False", c)
 	}
 
 	a.UpdateNode(t, api.UpdateNodeRequest{Node: id, Name: "renamed"})
 	flush(t, a)
-	if !onB.Heartbeat(t, numbered(7, false)).HelloRequested {
+	if !onB.Heartbeat(t, heartbeatWithSeq(7, false)).HelloRequested {
 		t.Error("no hello was requested after a rename on the other server")
 	}
 	first.Seq = 8
 	onB.Heartbeat(t, first)
-	if onA.Heartbeat(t, numbered(9, true)).HelloRequested {
+	if onA.Heartbeat(t, heartbeatWithSeq(9, true)).HelloRequested {
 		t.Error("a hello was requested after the other server received it")
 	}
 
@@ -146,11 +146,11 @@ func TestServersShowTheSameNode(t *testing.T) {
 	if c := servertest.Condition(t, b.Node(t, id), api.ConditionCompatible); c.Reason != "ProtocolTooNew" {
 		t.Errorf("condition = %+v, want ProtocolTooNew", c)
 	}
-	onB.Heartbeat(t, numbered(10, true))
+	onB.Heartbeat(t, heartbeatWithSeq(10, true))
 	wantSameNode(t, id, a, b)
 
 	must(t, a.Store.Update(t.Context(), presence.DiscardAfterRestore))
-	if !onA.WithServer(a.Restarted()).Heartbeat(t, numbered(11, true)).HelloRequested {
+	if !onA.WithServer(a.Restarted()).Heartbeat(t, heartbeatWithSeq(11, true)).HelloRequested {
 		t.Error("no hello was requested after a restore")
 	}
 }
@@ -159,9 +159,9 @@ func TestLateStatusDoesNotMoveANodeBackward(t *testing.T) {
 	a, b := servertest.Pair(t)
 	onA := a.Join(t, "web")
 	onB, id := onA.WithServer(b), onA.ID
-	onA.Heartbeat(t, numbered(1, true))
-	onB.Heartbeat(t, numbered(3, true))
-	onA.Heartbeat(t, numbered(2, false)) // delayed, which a cannot know yet
+	onA.Heartbeat(t, heartbeatWithSeq(1, true))
+	onB.Heartbeat(t, heartbeatWithSeq(3, true))
+	onA.Heartbeat(t, heartbeatWithSeq(2, false)) // delayed, but server a has not seen number 3 yet
 	flush(t, b, a)
 	for _, f := range []*servertest.Fleet{a, b, a.Restarted()} {
 		if !f.Node(t, id).Health.Runtimes["docker"].Available {
@@ -169,7 +169,7 @@ func TestLateStatusDoesNotMoveANodeBackward(t *testing.T) {
 		}
 	}
 
-	onA.Heartbeat(t, numbered(4, true))
+	onA.Heartbeat(t, heartbeatWithSeq(4, true))
 	a.Clock.Advance(time.Second)
 	restarted := onB.WithSession("e1", 2, "r2")
 	restarted.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Hello: &api.Hello{Kernel: "new"}})
@@ -240,14 +240,14 @@ func TestHeartbeatsLostWithAServerDoNotMakeANodeOffline(t *testing.T) {
 	a, b := servertest.Pair(t)
 	alive, dead := a.Join(t, "alive"), a.Join(t, "dead")
 	elapse(t, servertest.OfflineAfter, a, b)
-	alive.Heartbeat(t, numbered(1, true))
-	dead.Heartbeat(t, numbered(1, true))
+	alive.Heartbeat(t, heartbeatWithSeq(1, true))
+	dead.Heartbeat(t, heartbeatWithSeq(1, true))
 	elapse(t, 10*time.Second, a, b)
-	alive.WithServer(b).Heartbeat(t, numbered(2, true)) // b is killed before it flushes
+	alive.WithServer(b).Heartbeat(t, heartbeatWithSeq(2, true)) // b is killed before it flushes
 	elapse(t, 25*time.Second, a)
 	wantPresence(t, "25s after its last heartbeat", alive.ID, api.PresenceUnknown, a)
 	wantEvents(t, a, "node_offline", 0)
-	alive.Heartbeat(t, numbered(3, true))
+	alive.Heartbeat(t, heartbeatWithSeq(3, true))
 	elapse(t, 5*time.Second, a)
 	wantPresence(t, "alive", alive.ID, api.Online, a)
 	wantPresence(t, "dead", dead.ID, api.Offline, a)
@@ -257,7 +257,7 @@ func TestHeartbeatsLostWithAServerDoNotMakeANodeOffline(t *testing.T) {
 func TestHeartbeatsShedByAnotherServerKeepANodeOnline(t *testing.T) {
 	a, b := servertest.Pair(t)
 	agent := a.Join(t, "web")
-	agent.Heartbeat(t, numbered(1, true))
+	agent.Heartbeat(t, heartbeatWithSeq(1, true))
 	for range 4 {
 		elapse(t, 20*time.Second, a, b)
 		b.Presence.RecordShed(auth.Caller{Node: agent.ID})
@@ -283,8 +283,8 @@ func offlineFor(t *testing.T, f *servertest.Fleet, id string) time.Duration {
 func TestDatabaseOutageDoesNotMakeNodesOffline(t *testing.T) {
 	a, b := servertest.Pair(t)
 	alive, dead := a.Join(t, "alive"), a.Join(t, "dead")
-	alive.Heartbeat(t, numbered(1, true))
-	dead.Heartbeat(t, numbered(1, true))
+	alive.Heartbeat(t, heartbeatWithSeq(1, true))
+	dead.Heartbeat(t, heartbeatWithSeq(1, true))
 	flush(t, a, b)
 
 	a.Exec(t, `ALTER TABLE node_status_log RENAME TO unavailable`)
@@ -304,7 +304,7 @@ func TestDatabaseOutageDoesNotMakeNodesOffline(t *testing.T) {
 	wantPresence(t, "after the outage", alive.ID, api.PresenceUnknown, a, b)
 	wantEvents(t, a, "node_offline", 0)
 
-	alive.WithServer(b).Heartbeat(t, numbered(2, true))
+	alive.WithServer(b).Heartbeat(t, heartbeatWithSeq(2, true))
 	elapse(t, 5*time.Second, b, a)
 	must(t, a.Presence.Sweep(t.Context()))
 	wantPresence(t, "alive", alive.ID, api.Online, a, b)
@@ -318,14 +318,14 @@ func TestDatabaseOutageDoesNotMakeNodesOffline(t *testing.T) {
 func TestBacklogOfHeartbeatsIsNotAnOutage(t *testing.T) {
 	a, b := servertest.Pair(t)
 	alive, dead := a.Join(t, "alive"), a.Join(t, "dead")
-	alive.Heartbeat(t, numbered(1, true))
-	dead.Heartbeat(t, numbered(1, true))
+	alive.Heartbeat(t, heartbeatWithSeq(1, true))
+	dead.Heartbeat(t, heartbeatWithSeq(1, true))
 	flush(t, a, b)
 
 	a.Exec(t, fmt.Sprintf(`ALTER TABLE nodes ADD CHECK (seen_at <= %d)`, a.Clock.Now().UnixMilli()))
 	for seq := range int64(8) {
 		a.Clock.Advance(5 * time.Second)
-		alive.Heartbeat(t, numbered(2+seq, true))
+		alive.Heartbeat(t, heartbeatWithSeq(2+seq, true))
 		if a.Presence.Flush(t.Context()) == nil {
 			t.Fatal("Flush() stored the heartbeat")
 		}
@@ -371,7 +371,7 @@ func TestStartWaitsForSlowStatusLog(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	a, _ := servertest.Pair(t)
 	n := a.Join(t, "web-1")
-	n.Heartbeat(t, numbered(1, true))
+	n.Heartbeat(t, heartbeatWithSeq(1, true))
 	flush(t, a)
 	a.Exec(t, `ALTER TABLE node_status_log RENAME TO stored_status`)
 	a.Exec(t, `CREATE VIEW node_status_log AS

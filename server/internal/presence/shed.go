@@ -10,7 +10,7 @@ import (
 // shedState records the heartbeats of a node that the server was too busy to read.
 type shedState struct {
 	at       time.Time
-	holder   api.AgentSession // the last session to be shed while it held the lease
+	holder   api.AgentSession // the last session to be shed while it was the active session
 	holderAt time.Time
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
-// status is everything that a server knows about a node, in the form in which
+// status is a server's complete in-memory state of a node, in the form in which
 // servers exchange it. Merging gives the same result in any order. Servers of
 // adjacent versions must be able to read each other's encoding.
 type status struct {
@@ -139,7 +139,7 @@ func order(st status, s *session, h *healthState) int {
 }
 
 // mergeLocked applies a status from another server. It reports whether that status
-// includes the latest heartbeat that this server knows of.
+// includes the latest heartbeat that this server has recorded.
 func (t *Tracker) mergeLocked(st status, now time.Time) (current bool) {
 	h := t.healthLocked(st.NodeID)
 	// A time far in the future is from before the clock was set back.

@@ -5,7 +5,7 @@ import "sync"
 // maxCacheBytes limits the total encoded size of the cached manifests.
 const maxCacheBytes = 16 << 20
 
-// manifestCache holds parsed manifests by digest. It starts over when it is full.
+// manifestCache holds parsed manifests by digest. It is emptied when it is full.
 // The zero value is an empty cache, which is safe for concurrent use.
 type manifestCache struct {
 	mu       sync.Mutex

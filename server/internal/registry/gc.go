@@ -32,7 +32,7 @@ func (s *Service) Prune(ctx context.Context, req api.PruneImagesRequest) (api.Pr
 		return api.PruneImagesResponse{}, api.Errorf(api.InvalidState, "garbage collection is paused after a server "+
 			"restore; review `beckon fleet diff`, then run `beckon fleet resume`")
 	}
-	// Delete first, because a full disk cannot take the audit entry.
+	// Delete first, because a full disk has no room for the audit entry.
 	res, err := s.collect(ctx, req.All)
 	if err != nil {
 		return res, err

@@ -54,7 +54,7 @@ func TestPruneRetainsReferencedContent(t *testing.T) {
 	})
 }
 
-func TestPruneSparesOperationsInProgress(t *testing.T) {
+func TestPruneSkipsOperationsInProgress(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	skipped, resolved := newImage("amd64", "skipped"), newImage("amd64", "resolved")

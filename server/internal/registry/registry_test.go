@@ -131,7 +131,7 @@ func TestListAndDelete(t *testing.T) {
 	f.push("shop:2", index)
 	f.push("shop:latest", index)
 	f.push("blog:1", old)
-	f.wantImage("shop:1", true) // a use is not a push
+	f.wantImage("shop:1", true) // must not change PushedAt
 	for _, label := range []string{"shop revision 10", "shop revision 9", "payroll revision 1"} {
 		f.retain(strings.Fields(label)[0], label, api.InternalImage("shop", idOf(old)))
 	}

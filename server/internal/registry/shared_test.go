@@ -90,7 +90,7 @@ func (b beforeTouch) Touch(ctx context.Context, name string, now time.Time) erro
 	return b.Bucket.Touch(ctx, name, now)
 }
 
-func TestPruneSparesWorkOfAnotherServer(t *testing.T) {
+func TestPruneSkipsContentUsedByAnotherServer(t *testing.T) {
 	fleetA, fleetB := servertest.Pair(t)
 	a, b := serve(t, fleetA), serve(t, fleetB)
 	body, bodyWriter := io.Pipe()

@@ -29,7 +29,8 @@ func (s *Service) tagDigest(ctx context.Context, repo, tag string) (string, erro
 }
 
 // IsTrusted reports whether reference, which resolved to image, is beyond the control
-// of deploy tokens: it has a digest, or image is the last that an admin pushed to its tag.
+// of deploy tokens: it has a digest, or image is the last image that an admin pushed
+// to the tag.
 func (s *Service) IsTrusted(ctx context.Context, reference, image string) (bool, error) {
 	name, err := parseName(reference)
 	if err != nil || name.digest != "" {

@@ -168,7 +168,7 @@ func (u *upload) create(ctx context.Context) error {
 	if !u.savedAt.IsZero() {
 		return nil
 	}
-	return u.s.withoutGC(ctx, u.save) // which removes repositories that have no uploads
+	return u.s.withoutGC(ctx, u.save) // garbage collection removes empty repositories
 }
 
 // save records the content that was appended.

@@ -81,9 +81,9 @@ func loadScripts(tx *store.Tx) ([]script, error) {
 	})
 }
 
-// pruneScripts deletes the expired scripts whose binaries are gone. The others remain,
-// so that an old install command reports its expired token instead of a failed
-// download, and can be repeated on a machine that has already joined.
+// pruneScripts deletes the expired scripts whose binaries are gone. Other expired
+// scripts remain, so that an old install command reports its expired token instead
+// of a failed download, and can be repeated on a machine that has already joined.
 func pruneScripts(tx *store.Tx) error {
 	sizes, err := referenced(tx)
 	if err != nil {

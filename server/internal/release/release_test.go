@@ -166,10 +166,10 @@ func TestAdd(t *testing.T) {
 	})
 }
 
-// needs is a consumer that needs one version.
-type needs string
+// versionConsumer is a consumer that needs one version.
+type versionConsumer string
 
-func (n needs) NeedsRelease(_ *store.Tx, version string) (bool, error) {
+func (n versionConsumer) NeedsRelease(_ *store.Tx, version string) (bool, error) {
 	return version == string(n), nil
 }
 
@@ -181,7 +181,7 @@ func TestDelete(t *testing.T) {
 			_, err := s.Delete(t.Context(), api.DeleteAgentReleaseRequest{Version: version})
 			return err
 		}
-		inUse := release.New(release.Config{Store: f.Store, Consumers: []release.Consumer{needs("1.1.0")}})
+		inUse := release.New(release.Config{Store: f.Store, Consumers: []release.Consumer{versionConsumer("1.1.0")}})
 		servertest.WantCode(t, "in use", remove(inUse, "1.1.0"), api.InvalidState)
 		servertest.WantCode(t, "bundled", remove(f.Releases, "1.0.0"), api.InvalidState)
 		must(t, remove(f.Releases, "v1.1.0"))

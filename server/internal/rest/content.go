@@ -43,7 +43,8 @@ func ServeContent(w http.ResponseWriter, r *http.Request, etag string, size int6
 	if r.Method != http.MethodGet || !isBytes || strings.Contains(ranges, ",") {
 		r.Header.Del("Range")
 	} else if strings.TrimRight(ranges, "0") == "-" {
-		// An empty suffix is unsatisfiable, but net/http would respond with 206.
+		// A suffix range of length 0 is unsatisfiable, but net/http would respond
+		// with 206.
 		r.Header.Set("Range", fmt.Sprintf("bytes=%d-", size))
 	}
 

@@ -38,9 +38,10 @@ type Router struct {
 // slot of an [admission.Limiter], or an error if the request is shed.
 type Admitter func(*http.Request) (context.Context, error)
 
-// WithAdmission returns a router whose JSON endpoints run only once admit lets
-// them. A request holds its slot from the end of its body to the start of its
-// response, so a slow client does not occupy one. [BindRaw] endpoints are exempt.
+// WithAdmission returns a router whose JSON endpoints run only after admit returns
+// successfully. A request holds its slot from the end of its body to the start of
+// its response, so a slow client does not occupy one. [BindRaw] endpoints are
+// exempt.
 func (r *Router) WithAdmission(admit Admitter) *Router {
 	next := *r
 	next.admit = admit

@@ -32,8 +32,8 @@ func (s *Store) RawContent(tx *store.Tx, owner string) ([]byte, error) {
 }
 
 // PruneRawSpecs deletes the specs of raw deploys whose commands and batches have
-// finished. An agent receives the spec when it acknowledges the command, which can
-// then no longer happen.
+// finished. An agent receives the spec when it acknowledges the command, and a
+// finished command cannot be acknowledged.
 func PruneRawSpecs(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		DELETE FROM vault WHERE id LIKE $1 AND SUBSTR(id, $2) NOT IN (

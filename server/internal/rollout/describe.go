@@ -123,7 +123,7 @@ func (r Rollout) Nodes(tx *store.Tx, state api.RolloutNodeState, req api.PageReq
 	filter.Add("m.node_id > ?", req.After)
 	clause, args := filter.PageClause("m.node_id", req.PageLimit())
 	nodes, err := queryNodes(tx, clause, args...)
-	if r.Kind != api.RolloutOfApp { // its tasks are not deployments
+	if r.Kind != api.RolloutOfApp { // only an app rollout's tasks are deployments
 		for i := range nodes {
 			nodes[i].DeploymentID = ""
 		}

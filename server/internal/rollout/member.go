@@ -77,7 +77,7 @@ func (r Rollout) RecordCatchUp(tx *store.Tx, nodeID, taskID string, state api.Ro
 	return err
 }
 
-// Skip leaves out those of the given nodes that have not succeeded, and stops
+// Skip marks the given nodes as skipped, unless they have succeeded, and stops
 // tracking their tasks.
 func (r Rollout) Skip(tx *store.Tx, reason string, nodeIDs ...string) error {
 	for ids := range slices.Chunk(nodeIDs, 100) {

@@ -6,7 +6,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// progress is what the planner needs to know about the nodes of a rollout.
+// progress summarizes the states of a rollout's nodes for [decide].
 type progress struct {
 	// Whether any node is in each state.
 	pending, updating, succeeded, failed, offline bool

@@ -1,6 +1,6 @@
 // Package rollout updates a set of nodes in batches that are gated on health.
 //
-// It does not know what is being updated. A [Driver] starts a task on each node,
+// It is independent of what is being updated. A [Driver] starts a task on each node,
 // and the owner of that task passes its outcome to [Record]. All state is in the
 // database, so any server can take the next [Step].
 package rollout
@@ -195,7 +195,7 @@ func EndOpen(tx *store.Tx, subjectID string, state api.RolloutState, message str
 }
 
 // Resume continues a paused rollout. Its failed nodes go first in the next batch,
-// or are left out if skipFailed is set.
+// or are skipped if skipFailed is set.
 func (r *Rollout) Resume(tx *store.Tx, skipFailed bool) error {
 	change := `state = 'pending', priority = -1, batch = 0, task_id = '', message = ''`
 	if skipFailed {

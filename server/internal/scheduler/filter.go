@@ -80,8 +80,9 @@ func (f *filter) checkPlatform(n *Node) string {
 	return ""
 }
 
-// checkImages checks that n can trust the images, and that each one whose platforms are
-// known has a variant for the service's platform or else for the node's architecture.
+// checkImages checks that n may run the images (see App.BuiltOn). If an image's
+// platforms are known, they must include the service's platform or, if the service
+// sets none, the node's architecture.
 func (f *filter) checkImages(n *Node) string {
 	if f.BuiltOn != "" && f.BuiltOn != n.ID {
 		return "the revision was built on another node that was not enabled as a builder; deploy again to rebuild it"

@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// App is what the scheduler needs to know about a revision of an app.
+// App holds the properties of an app revision that affect scheduling.
 type App struct {
 	Placement          api.Placement
 	Spec               api.AppSpec // may be redacted
@@ -26,7 +26,8 @@ type App struct {
 
 	// ImagePlatforms lists the platforms of each service's image, if they are known.
 	ImagePlatforms map[string][]string
-	// BuiltOn is the ID of the only node that trusts the images, if there is one.
+	// BuiltOn is the ID of the only node that may run the images, because it built
+	// them without being enabled as a builder. It is empty if any node may.
 	BuiltOn string
 }
 

@@ -42,9 +42,9 @@ func (s *Service) currentForApp(tx *store.Tx, app string, names []string) ([]set
 	return sets, nil
 }
 
-// checkAppLimitedToken prevents an operator token that is limited to certain apps from
-// giving one of them a set that does not list that app as allowed. Otherwise the
-// token's holder could read the secrets of other apps and of nodes.
+// checkAppLimitedToken checks that an app-limited operator token adds a set to an
+// app only if the set's allowed apps include that app. Otherwise the token's holder
+// could read the secrets of other apps and of nodes.
 func (s *Service) checkAppLimitedToken(tx *store.Tx, app string, item set) error {
 	if auth.AllowedApps(tx.CallerContext()) == nil || slices.Contains(item.allowedApps, app) {
 		return nil

@@ -56,10 +56,10 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			}
 		}
 
-		tricky := "two\nlines, \"quotes\", <tags> & a ü\t" + strings.Repeat("x", api.MaxSecretValueBytes-40)
+		specialChars := "two\nlines, \"quotes\", <tags> & a ü\t" + strings.Repeat("x", api.MaxSecretValueBytes-40)
 		checkNotified("create", func() {
 			res := set(t, f, api.SetSecretRequest{
-				Secret: "db", Values: map[string]string{"USER": "shop", "KEY": tricky},
+				Secret: "db", Values: map[string]string{"USER": "shop", "KEY": specialChars},
 				NodeSelector: &api.NodeSelector{Nodes: []string{"named"}, Labels: api.Labels{"site": "lab"}},
 			})
 			if !res.Created || res.Version != 1 ||
@@ -67,8 +67,8 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 				t.Errorf("Set() = %+v, want a new set with two values", res)
 			}
 		}, lab, named)
-		wantValues(lab, map[string]string{"USER": "shop", "KEY": tricky})
-		wantValues(named, map[string]string{"USER": "shop", "KEY": tricky})
+		wantValues(lab, map[string]string{"USER": "shop", "KEY": specialChars})
+		wantValues(named, map[string]string{"USER": "shop", "KEY": specialChars})
 		wantValues(other, nil)
 
 		checkNotified("update and unset", func() {

@@ -93,7 +93,7 @@ func Pair(t *testing.T) (a, b *Fleet) {
 	return a, b
 }
 
-// connect runs the loops that receive from other servers until the test ends.
+// connect runs the loops that receive messages from other servers until the test ends.
 func (f *Fleet) connect(t *testing.T) {
 	t.Helper()
 	storetest.RunBus(t, f.Store)

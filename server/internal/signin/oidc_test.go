@@ -146,8 +146,8 @@ func (p *faultyProvider) config(claim string) *signin.OIDCConfig {
 	}}
 }
 
-// authorize starts a flow and returns its callback URL. The JSON object
-// overrides replaces claims of a valid ID token.
+// authorize starts a flow and returns its callback URL. overrides is a JSON object
+// whose fields replace the claims of a valid ID token.
 func (p *faultyProvider) authorize(t *testing.T, b *browser, overrides, userInfo string) string {
 	t.Helper()
 	authURL := b.startOIDC(t)

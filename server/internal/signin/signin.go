@@ -2,8 +2,8 @@
 // single-use link or OpenID Connect. It owns the cookies and the CSRF check;
 // package auth stores and authenticates the sessions. See docs/sign-in.md.
 //
-// Methods that take a ResponseWriter only set cookies. Their errors are of type
-// [*api.Error], have a detail that can be shown to the user, and have already
+// Methods that take a ResponseWriter use it only to set cookies. Their errors are of
+// type [*api.Error], have a detail that can be shown to the user, and have already
 // been audited or logged.
 package signin
 

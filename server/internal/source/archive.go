@@ -25,8 +25,8 @@ const (
 	maxStoredBytes = 4 * api.MaxFile
 )
 
-// checkIgnoreFiles checks the only files that package pack reads through symbolic
-// links.
+// checkIgnoreFiles checks that no ignore file is a symbolic link to a path outside
+// the checkout. These are the only files for which package pack follows links.
 func checkIgnoreFiles(c *git.Checkout) error {
 	return fs.WalkDir(os.DirFS(c.Dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && (strings.HasSuffix(name, ".dockerignore") || entry.Name() == pack.IgnoreFile) {

@@ -49,8 +49,8 @@ type Request struct {
 
 // Result holds the fetched sources.
 type Result struct {
-	// Spec is that of the request or of its Compose project, in which case Source
-	// is set and the project's mounts and local build contexts are attached.
+	// Spec is the request's spec or, if the request has a Compose project, the
+	// project's spec with its Source, mounts and local build contexts filled in.
 	Spec api.AppSpec
 	// Settings of the Compose project, as in [compose.Project].
 	Placement api.Placement
@@ -68,7 +68,8 @@ type Result struct {
 // a transaction.
 //
 // Problems with a repository or its content are [api.Invalid] errors. The caller
-// must authorize the spec, which anyone who can push controls.
+// must authorize the spec, because anyone who can push to the repository controls
+// it.
 func (s *Service) Fetch(ctx context.Context, req Request) (_ Result, err error) {
 	if req.Log == nil {
 		req.Log = func(string) {}

@@ -37,7 +37,7 @@ services:
 		return res
 	}
 	if plan := fetch(true); plan.Spec.Validate() != nil || f.Count(t, "FROM files") != 0 {
-		t.Errorf("a dry run stored %d files, and its spec has the error %v",
+		t.Errorf("a dry run stored %d files, and Validate() = %v; want no files and no error",
 			f.Count(t, "FROM files"), plan.Spec.Validate())
 	}
 	first := fetch(false)

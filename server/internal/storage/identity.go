@@ -14,8 +14,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Storage outside the data directory has a random ID, which is in idFile and in a
-// row of the settings table. Without that row, the storage is the data directory.
+// Storage outside the data directory has a random ID, which is stored in idFile and
+// in a row of the settings table. Without that row, the storage is the data
+// directory.
 const (
 	idFile    = "storage.id"
 	idSetting = "storage_id"

@@ -28,7 +28,7 @@ type cache struct {
 	entries map[string]cacheEntry
 
 	summaries  map[any]*summaryState // by *Summary
-	committing map[change]int        // changes of the writers
+	committing map[change]int        // changes that those writes make, with counts
 }
 
 type cacheEntry struct {

@@ -22,8 +22,8 @@ const (
 	keyedTopic = "keyed"
 )
 
-// A KeyedCache holds one query result per key, such as a node ID. It is exact: a
-// read never returns a value that a committed transaction has replaced. The
+// A KeyedCache holds one query result per key, such as a node ID. It is never stale:
+// a read never returns a value that a committed transaction has replaced. The
 // KeyedCache itself is only a unique name without spaces; the entries belong to a
 // [Store].
 //

@@ -4,5 +4,6 @@ package store
 
 import "testing"
 
-// verifyCacheHitsByDefault excludes the server binary, which benchmarks measure.
+// verifyCacheHitsByDefault is true only in test binaries, so that it does not slow
+// down the server binary in benchmarks.
 func verifyCacheHitsByDefault() bool { return testing.Testing() }

@@ -65,7 +65,7 @@ func (f *keyedFixture) set(value string, notify func(*store.Tx)) {
 
 func invalidateA(tx *store.Tx) { settingCache.Invalidate(tx, "a") }
 
-func raiseA(to string) func(*store.Tx) {
+func applyMaxToA(to string) func(*store.Tx) {
 	return func(tx *store.Tx) { settingCache.Apply(tx, "a", func(v string) string { return max(v, to) }) }
 }
 
@@ -82,11 +82,11 @@ func TestKeyedCache(t *testing.T) {
 		f.want("a", "1", 1)
 		f.want("b", "", 0)
 
-		f.set("2", raiseA("2"))
+		f.set("2", applyMaxToA("2"))
 		f.want("a", "2", 0)
 
 		rollback := errors.New("rollback")
-		if err := f.Update(t.Context(), func(tx *store.Tx) error { raiseA("9")(tx); return rollback }); err == nil {
+		if err := f.Update(t.Context(), func(tx *store.Tx) error { applyMaxToA("9")(tx); return rollback }); err == nil {
 			t.Error("Update() = nil, want an error")
 		}
 		f.want("a", "2", 0)
@@ -95,7 +95,7 @@ func TestKeyedCache(t *testing.T) {
 		f.want("b", "", 1)
 
 		// A value that was read before a write must not be cached after it.
-		f.afterLoad = sync.OnceFunc(func() { f.set("4", raiseA("4")) })
+		f.afterLoad = sync.OnceFunc(func() { f.set("4", applyMaxToA("4")) })
 		f.want("a", "3", 1)
 		f.want("a", "4", 1)
 
@@ -121,7 +121,7 @@ func TestKeyedCacheNeverLagsDatabase(t *testing.T) {
 		go func() {
 			defer close(done)
 			for c := 'a'; c <= 'z'; c++ {
-				f.set(string(c), []func(*store.Tx){invalidateA, raiseA(string(c))}[c%2])
+				f.set(string(c), []func(*store.Tx){invalidateA, applyMaxToA(string(c))}[c%2])
 			}
 		}()
 		for running := true; running; {
@@ -155,7 +155,7 @@ func TestKeyedCacheWithTwoServers(t *testing.T) {
 			storetest.RunBus(t, f.Store)
 			f.want("a", "", 1)
 			f.want("a", "", 0)
-			other.set("1", raiseA("1"))
+			other.set("1", applyMaxToA("1"))
 			f.want("a", "1", 1)
 		})
 		other.set("2", invalidateA)

@@ -19,17 +19,17 @@ import (
 // share a PostgreSQL database. See CONTRIBUTING.md, "Add a migration".
 
 const (
-	// compatibleSuffix ends the name of a migration after which the previous version
-	// can still use the database.
+	// compatibleSuffix is the file name suffix of a backward-compatible migration:
+	// the previous version can still use the database after it.
 	compatibleSuffix = ".compatible.sql"
 
-	// versionLockBase plus a schema version is the second half of the key of a shared
-	// advisory lock, which each server of that version holds.
+	// Each server holds a shared advisory lock for its schema version. The second
+	// half of the lock's key is versionLockBase plus that version.
 	versionLockBase = 1000
 
 	// migrationRetryInterval is the pause after a migration has failed to lock a table.
 	migrationRetryInterval = time.Second
-	// maxMigrationAttempts limits that wait to about a minute.
+	// maxMigrationAttempts limits the retries to about a minute.
 	maxMigrationAttempts = 40
 )
 

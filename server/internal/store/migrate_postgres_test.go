@@ -74,7 +74,7 @@ func TestIncompatibleMigrationWaitsForOlderServers(t *testing.T) {
 	_, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, newer))
 	wantErrorText(t, "Open() beside an older server", err, "0002_c.sql is incompatible with older servers")
 
-	stopOld() // or it is cut off
+	stopOld() // or it loses its database connection
 	closeStore(t, openWithMigrations(t, url, newer))
 	if err := checkSession(t, old); !errors.Is(err, store.ErrDatabaseChanged) {
 		t.Errorf("Check() = %v, want ErrDatabaseChanged", err)

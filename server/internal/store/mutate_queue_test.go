@@ -30,7 +30,7 @@ func TestWaitingMutationsLeaveConnectionsForUpdates(t *testing.T) {
 		started.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		for range 10 { // the first may overtake the mutations
+		for range 10 { // the first update may run before the mutations are queued
 			if err := b.Update(ctx, noop); err != nil {
 				return err
 			}

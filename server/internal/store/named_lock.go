@@ -21,7 +21,8 @@ const (
 	LockShared
 	// LockNoWait returns [ErrLockBusy] instead of waiting.
 	LockNoWait
-	// LockNoCancel applies the cancellation of the caller's context only to the wait.
+	// LockNoCancel means that canceling the caller's context interrupts the wait for
+	// the lock, but not the function that holds it.
 	LockNoCancel
 )
 

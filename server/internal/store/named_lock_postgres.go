@@ -12,8 +12,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/admission"
 )
 
-// Each named lock has a second advisory lock, its gate. An exclusive holder takes
-// the gate first, and shared holders must pass it, so they cannot starve it.
+// Each named lock has a second advisory lock, its gate. A request for the exclusive
+// lock takes the gate first, and a request for the shared lock needs the gate to be
+// free. Shared holders therefore cannot starve an exclusive request.
 const (
 	lockKey = `hashtextextended(current_schema() || '/' || $1::text, 0)`
 	gateKey = `hashtextextended(current_schema() || '/' || $1::text, 1)`
@@ -76,7 +77,8 @@ func (l *remoteLocks) connect(ctx context.Context) (*lockSession, error) {
 	if l.session != nil && l.session.ctx.Err() == nil {
 		return l.session, nil
 	}
-	// With the store's application name, the leader can end the session of a frozen server.
+	// Use the store's application name, so that the leader can find and terminate
+	// this session if the server freezes.
 	config, err := l.database.connector.config(l.database.url)
 	if err != nil {
 		return nil, err

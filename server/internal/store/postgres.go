@@ -95,8 +95,8 @@ func (postgres) reserveLogIDs(tx *Tx, prefix string, n int) (func() string, erro
 	}, err
 }
 
-// bootstrap also creates the sequence of reserveLogIDs. A migration cannot, because
-// SQLite has no sequences.
+// bootstrap also creates the sequence that reserveLogIDs uses. A migration cannot
+// create it, because SQLite has no sequences.
 func (postgres) bootstrap() string {
 	return createMigrationsTable + `; CREATE SEQUENCE IF NOT EXISTS log_clock`
 }

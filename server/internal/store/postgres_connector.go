@@ -53,7 +53,7 @@ type postgresConnector struct {
 // databaseIdentity describes the database that a store was opened on.
 type databaseIdentity struct {
 	tableOID      uint32 // of the migrations table, which any restore recreates
-	lastMigration string // the newest that this binary has
+	lastMigration string // name of the newest migration in this binary
 }
 
 func newPostgresConnector() *postgresConnector {

@@ -12,8 +12,8 @@ import (
 const SessionInterval = time.Second
 
 // sessionTimeout is how long a statement may take before the database counts as
-// unreachable. A leader that is cut off therefore notices within five seconds, before
-// PostgreSQL ends its idle session and releases the lock.
+// unreachable. A leader that loses its connection therefore detects that within five
+// seconds, before PostgreSQL ends its idle session and releases the lock.
 const sessionTimeout = 4 * time.Second
 
 const sessionSettings = `

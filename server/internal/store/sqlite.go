@@ -56,10 +56,10 @@ func (sqlite) retryable(error) bool { return false }
 // lockMigrations does nothing: SQLite write transactions are already exclusive.
 func (sqlite) lockMigrations(*Tx) error { return nil }
 
-// lockMutations does nothing, for the same reason.
+// lockMutations does nothing: SQLite write transactions are already exclusive.
 func (sqlite) lockMutations(*Tx) error { return nil }
 
-// reserveLogIDs needs no lock either.
+// reserveLogIDs takes no lock, because SQLite has only one writer at a time.
 func (sqlite) reserveLogIDs(tx *Tx, prefix string, _ int) (func() string, error) {
 	return func() string { return tx.NewID(prefix) }, nil
 }

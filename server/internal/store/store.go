@@ -154,7 +154,7 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 	return s, nil
 }
 
-// Bus returns the bus to the other servers that use the database. Until it runs,
+// Bus returns the bus to the other servers that use the database. Until the bus runs,
 // [Cached] does not cache on PostgreSQL.
 func (s *Store) Bus() *bus.Bus { return s.bus }
 

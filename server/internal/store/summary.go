@@ -13,7 +13,8 @@ const (
 	// maxSummaryChanges limits the changes that are tracked for a summary that
 	// nobody reads. Beyond it, the summary is loaded again.
 	maxSummaryChanges = 20_000
-	// maxKeysPerUpdate limits the keys that one update of a summary gets.
+	// maxKeysPerUpdate limits the keys passed to one call of a summary's update
+	// function.
 	maxKeysPerUpdate = 200
 )
 
@@ -27,10 +28,10 @@ const (
 	Apps        Table = "apps"        // app ID; revision, placement
 )
 
-// A Summary is an in-memory digest of large tables, of type S. Writers only mark
-// the keys that they change, and the next reader loads just those rows again. The
-// cost of a read therefore depends on the number of changes since the last one,
-// and not on the size of the tables.
+// A Summary is an in-memory view of large tables, held in a value of type S. Writers
+// only mark the keys that they change, and the next reader loads just those rows
+// again. The cost of a read therefore depends on the number of changes since the
+// last one, and not on the size of the tables.
 //
 // The Summary itself is only a definition; the state belongs to a [Store].
 type Summary[S any] struct {
@@ -49,7 +50,7 @@ func NewSummary[S any](
 }
 
 // Read calls use with a summary that is at least as new as the snapshot of tx.
-// Calls of use are serialized. It must not retain the summary or do I/O.
+// Calls of use are serialized. The function must not retain the summary or do I/O.
 //
 // A write transaction does not share the summary, nor does a server that may have
 // missed another server's change. They get the result of load, which may omit
@@ -124,7 +125,8 @@ func parseChanges(payload string) []change {
 // summaryState is a store's copy of a [Summary].
 //
 // A reader loads every changed key from its own snapshot, which may be older than
-// the change. It therefore clears only the changes that ended before it began.
+// the change. It therefore clears only the changes whose writes finished before the
+// reader's transaction began.
 type summaryState struct {
 	tables []Table
 

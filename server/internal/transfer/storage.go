@@ -137,8 +137,8 @@ func (s *Service) scheduleRetry(ctx context.Context, id string, failure error) e
 }
 
 // moveToStorage stores a retained copy and its manifest, and removes its staging
-// file. If that file is lost, it deletes the transfer, and package catalog then has
-// the node upload the backup again.
+// file. If that file is lost, it deletes the transfer, and package catalog then asks
+// the node to upload the backup again.
 func (s *Service) moveToStorage(ctx context.Context, r record) error {
 	var encrypted []byte
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) error {

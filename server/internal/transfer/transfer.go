@@ -290,8 +290,8 @@ func deleteRecord(tx *store.Tx, id string) error {
 }
 
 // DiscardAfterRestore deletes the transfers that are not in backup storage, because
-// a backup of the server omits staging files. [Service.Scan] finds the copies among
-// them that were stored later.
+// a backup of the server omits staging files. If one of them was a copy that reached
+// backup storage after the server's backup was taken, [Service.Scan] finds it again.
 func DiscardAfterRestore(tx *store.Tx) error {
 	discarded, err := list(tx, `WHERE NOT in_storage`)
 	for _, r := range discarded {

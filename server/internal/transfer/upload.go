@@ -31,7 +31,7 @@ func (s *Service) Create(ctx context.Context, _ api.CreateTransferRequest) (api.
 	return r.Transfer, err
 }
 
-// findForOperator hides copies, which operators manage as backups.
+// findForOperator is like find, but hides copies, which operators manage as backups.
 func findForOperator(tx *store.Tx, id string) (record, error) {
 	r, err := find(tx, id)
 	if err == nil && r.Purpose == Copy {

@@ -15,7 +15,8 @@ import (
 
 // Fetch implements [api.GetUpgrade]. It returns the calling node's signed
 // [api.UpgradeDocument], with a sequence number that exceeds req.After even if the
-// server was restored from a backup. It writes only if the node has a request.
+// server was restored from a backup. It writes to the database only if the node has
+// an unfinished upgrade request.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller := auth.CallerFrom(ctx)
 	s.recordContact(caller)
@@ -76,7 +77,7 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 		n.Hello = nil // it describes an earlier agent process
 	}
 	if reason := t.withdrawReason(n); reason != "" {
-		return nil, s.refuse(tx, r, n.request, reason)
+		return nil, s.skipAndOfferSlot(tx, r, n.request, reason)
 	}
 	if !n.request.delivered && r.State == api.RolloutCompleted {
 		if free, err := freeSlots(tx, r); err != nil || free == 0 {
@@ -84,7 +85,7 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 		}
 	}
 	if !n.request.delivered {
-		marked, err := tx.ExecAffected(`UPDATE node_upgrades SET delivered = TRUE, updated_at = $5`+unchanged,
+		marked, err := tx.ExecAffected(`UPDATE node_upgrades SET delivered = TRUE, updated_at = $5`+whereUnchanged,
 			n.request.key(tx.Now.UnixMilli())...)
 		if err != nil || !marked {
 			return nil, err
@@ -122,7 +123,7 @@ func (s *Service) Report(ctx context.Context, report api.UpgradeReport) (api.Upg
 			return nil
 		}
 		if !req.delivered { // a restore reset it
-			if _, err := tx.Exec(`UPDATE node_upgrades SET delivered = TRUE`+unchanged, req.key()...); err != nil {
+			if _, err := tx.Exec(`UPDATE node_upgrades SET delivered = TRUE`+whereUnchanged, req.key()...); err != nil {
 				return fmt.Errorf("update upgrade request: %w", err)
 			}
 			req.delivered = true
@@ -134,7 +135,7 @@ func (s *Service) Report(ctx context.Context, report api.UpgradeReport) (api.Upg
 
 // supersedes reports whether a reported state replaces the stored one. Progress may
 // go backward when the agent restarts. A failure can be the server's own timeout,
-// so the agent's late outcome replaces it. Nothing follows a rollback.
+// so the agent's late outcome replaces it. A rollback is final.
 func supersedes(reported, stored api.UpgradeState) bool {
 	switch reported {
 	case api.UpgradeDownloading, api.UpgradeWaiting, api.UpgradeTrial:

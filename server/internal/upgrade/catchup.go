@@ -10,7 +10,7 @@ import (
 )
 
 // A completed rollout has no batches, but still has requests for the nodes that were
-// offline. It limits them when they are fetched.
+// offline. The server applies max_parallel to those requests when agents fetch them.
 
 // freeSlots returns how many more nodes may begin the upgrade of r, which has completed.
 func freeSlots(tx *store.Tx, r rollout.Rollout) (int, error) {
@@ -27,8 +27,8 @@ func freeSlots(tx *store.Tx, r rollout.Rollout) (int, error) {
 }
 
 // offerSlots makes one waiting node per free slot fetch its document again, if the
-// rollout has completed. If such a node does not, another takes the slot at its next
-// periodic fetch.
+// rollout has completed. If that node does not fetch it, another node takes the slot
+// at its next periodic fetch.
 func (s *Service) offerSlots(tx *store.Tx, rolloutID string) error {
 	r, err := rollout.Get(tx, rolloutID)
 	if err != nil || r.State != api.RolloutCompleted {
@@ -46,8 +46,9 @@ func (s *Service) offerSlots(tx *store.Tx, rolloutID string) error {
 	return err
 }
 
-// refuse skips a request that cannot be carried out, and offers its slot to another node.
-func (s *Service) refuse(tx *store.Tx, r rollout.Rollout, req request, reason string) error {
+// skipAndOfferSlot skips a request that cannot be carried out, and offers its slot
+// to another node.
+func (s *Service) skipAndOfferSlot(tx *store.Tx, r rollout.Rollout, req request, reason string) error {
 	if err := s.skip(tx, r, req, reason); err != nil {
 		return err
 	}

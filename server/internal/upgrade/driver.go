@@ -15,7 +15,7 @@ type Driver struct{ s *Service }
 // Driver returns the driver of agent rollouts.
 func (s *Service) Driver() Driver { return Driver{s} }
 
-// Start issues a request to each node that can take one now. It does so even if the
+// Start issues a request to each node that can upgrade now. It does so even if the
 // node seems to run the version already, because only the agent can confirm that.
 func (d Driver) Start(tx *store.Tx, r rollout.Rollout, nodeIDs []string) (members []rollout.Member, err error) {
 	t, err := loadTarget(tx, r)

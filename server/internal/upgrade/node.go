@@ -17,19 +17,19 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A nodeInfo is what the server knows about a node's agent. Its Tier is the effective
-// one. Its Presence is unknown only while nodes reconnect to a restarted server, and
-// its Hello is nil until they have.
+// A nodeInfo describes a node and its upgrade request. Tier is the effective tier.
+// Presence is unknown only while nodes reconnect to a restarted server, and Hello is
+// nil until the node has reconnected.
 type nodeInfo struct {
 	api.Node
 	request  request // the zero value if there is none
-	outdated bool    // it is online, but polls because its protocol is unsupported
+	outdated bool    // the agent is online, but only polls because its protocol is unsupported
 }
 
 // busy reports whether the agent is working on a request.
 func (n nodeInfo) busy() bool { return n.request.unfinished() && n.request.delivered }
 
-// nextVersion returns the version that the agent is moving to, if any.
+// nextVersion returns the version that the agent is upgrading to, if any.
 func (n nodeInfo) nextVersion() string {
 	if n.busy() {
 		return n.request.version
@@ -37,8 +37,8 @@ func (n nodeInfo) nextVersion() string {
 	return ""
 }
 
-// A poll is a request from an agent whose heartbeats are rejected with 426. It is
-// the only sign that such a node can be upgraded.
+// A poll is an HTTP request from an agent whose heartbeats are rejected with 426
+// Upgrade Required. It is the only sign that such a node can be upgraded.
 type poll struct {
 	at      time.Time
 	version string
@@ -53,7 +53,8 @@ const pollTTL = 11 * time.Minute
 // that misses a message catches up at the next poll, as it does after a restart.
 const pollTopic = "upgrade-poll"
 
-// recordContact notes a request from an agent, on all servers.
+// recordContact records an agent's HTTP request as a poll on all servers, or clears
+// the node's poll if the agent's protocol is supported.
 func (s *Service) recordContact(c auth.Caller) {
 	message := c.Node
 	if c.Protocol < s.cfg.Protocol.Min || c.Protocol > s.cfg.Protocol.Max {

@@ -13,7 +13,7 @@ import (
 // params holds the settings of an agent rollout.
 type params struct {
 	// DowngradeFrom lists the versions newer than the target that the selected nodes
-	// ran, or were moving to, when the operator started the rollout. A node with any
+	// ran, or were upgrading to, when the operator started the rollout. A node with any
 	// other newer version got it later, by hand or after the backup that the rollout
 	// was restored from, so the operator did not ask to downgrade it.
 	DowngradeFrom []string `json:"downgrade_from,omitempty"`
@@ -49,7 +49,7 @@ func (t target) obsoleteReason(n nodeInfo) string {
 }
 
 // skipReason returns why n cannot start an upgrade to the target, or "" if there is
-// no known reason. Whatever the server does not know, the agent checks.
+// no known reason. The agent checks any requirement for which the server lacks data.
 func (t target) skipReason(n nodeInfo) string {
 	if reason := t.obsoleteReason(n); reason != "" {
 		return reason

@@ -24,10 +24,12 @@ type request struct {
 
 func (r request) unfinished() bool { return r.id != "" && !r.state.Terminal() }
 
-// isUnfinished matches the requests u that have no outcome.
+// isUnfinished is an SQL condition for the requests that have no outcome. The table
+// node_upgrades must have the alias u.
 const isUnfinished = `u.state IN ('pending', 'downloading', 'waiting', 'trial')`
 
-// queryRequests returns the requests u that match an SQL condition.
+// queryRequests returns the requests that match an SQL condition, in which u is the
+// alias of node_upgrades.
 func queryRequests(tx *store.Tx, condition string, args ...any) ([]request, error) {
 	rows, err := tx.Query(`
 		SELECT request_id, node_id, rollout_id, version, state, message, delivered, updated_at
@@ -67,9 +69,9 @@ func (s *Service) issue(tx *store.Tx, r rollout.Rollout, nodeID string) (string,
 	return req.id, s.announce(tx, req, "upgrade_requested", "")
 }
 
-// unchanged matches a request that is as it was read. Its parameters are those of
-// [request.key].
-const unchanged = ` WHERE node_id = $1 AND request_id = $2 AND state = $3 AND delivered = $4`
+// whereUnchanged matches a request that has not changed since it was read.
+// [request.key] returns its parameters.
+const whereUnchanged = ` WHERE node_id = $1 AND request_id = $2 AND state = $3 AND delivered = $4`
 
 func (r request) key(more ...any) []any {
 	return append([]any{r.nodeID, r.id, r.state, r.delivered}, more...)
@@ -78,7 +80,7 @@ func (r request) key(more ...any) []any {
 // withdraw deletes a request and reports whether it was unchanged since it was read.
 // The caller updates the rollout.
 func (s *Service) withdraw(tx *store.Tx, req request, reason string) (bool, error) {
-	deleted, err := tx.ExecAffected(`DELETE FROM node_upgrades`+unchanged, req.key()...)
+	deleted, err := tx.ExecAffected(`DELETE FROM node_upgrades`+whereUnchanged, req.key()...)
 	if err != nil {
 		return false, fmt.Errorf("withdraw upgrade request: %w", err)
 	}
@@ -88,7 +90,7 @@ func (s *Service) withdraw(tx *store.Tx, req request, reason string) (bool, erro
 	return true, s.announce(tx, req, "upgrade_withdrawn", reason)
 }
 
-// skip withdraws a request and leaves its node out of r, the request's rollout.
+// skip withdraws a request and marks its node as skipped in r, the request's rollout.
 func (s *Service) skip(tx *store.Tx, r rollout.Rollout, req request, reason string) error {
 	if withdrawn, err := s.withdraw(tx, req, reason); err != nil || !withdrawn {
 		return err
@@ -108,7 +110,7 @@ func (s *Service) skipUndelivered(tx *store.Tx, r rollout.Rollout, reason string
 // setState stores a request's progress or outcome, unless the request has changed
 // since it was read. It passes an outcome on to the rollout.
 func (s *Service) setState(tx *store.Tx, req request, state api.UpgradeState, message string) error {
-	stored, err := tx.ExecAffected(`UPDATE node_upgrades SET state = $5, message = $6, updated_at = $7`+unchanged,
+	stored, err := tx.ExecAffected(`UPDATE node_upgrades SET state = $5, message = $6, updated_at = $7`+whereUnchanged,
 		req.key(state, message, tx.Now.UnixMilli())...)
 	if err != nil {
 		return fmt.Errorf("update upgrade request: %w", err)

@@ -12,7 +12,7 @@ import (
 
 // ResetAfterRestore discards the progress that a restored database records, so that
 // an operator can withdraw any unfinished request. It also makes every agent fetch
-// its document again, and so drop a request that the server no longer knows.
+// its document again, so that it drops any request that the server has no record of.
 func ResetAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		UPDATE node_upgrades AS u SET state = 'pending', message = '', delivered = FALSE WHERE ` + isUnfinished)

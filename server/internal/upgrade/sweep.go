@@ -123,7 +123,7 @@ func (s *Service) reviewRequest(tx *store.Tx, nodeID string) (func() error, erro
 		return nil, err
 	}
 	if reason := t.withdrawReason(n); reason != "" {
-		return func() error { return s.refuse(tx, r, req, reason) }, nil
+		return func() error { return s.skipAndOfferSlot(tx, r, req, reason) }, nil
 	}
 	if !req.delivered && r.Open() && n.Presence == api.Offline {
 		return func() error {
@@ -162,8 +162,8 @@ func (s *Service) timeoutReason(n nodeInfo, r rollout.Rollout, now time.Time) st
 	return ""
 }
 
-// offlineCandidates returns the offline nodes of r without a request, except for
-// those that an open rollout is certainly still waiting for.
+// offlineCandidates returns the nodes that r lists as offline and that have no
+// request. While r is open, it omits the nodes that are still offline.
 func (s *Service) offlineCandidates(tx *store.Tx, r rollout.Rollout) (ids []string, err error) {
 	rows, err := tx.Query(`
 		SELECT n.id, n.online OR n.status <> 'active' FROM rollout_nodes m JOIN nodes n ON n.id = m.node_id
@@ -221,7 +221,7 @@ func (s *Service) reviewOfflineNode(tx *store.Tx, rolloutID, nodeID string) (fun
 }
 
 // reviewRollout fails a running rollout whose nodes have all been skipped. Unlike an
-// app's rollout, it cannot gain others.
+// app's rollout, it cannot gain more nodes.
 func reviewRollout(tx *store.Tx, id string) (func() error, error) {
 	r, err := rollout.Get(tx, id)
 	if err != nil || r.State != api.RolloutRunning {

@@ -144,8 +144,9 @@ func (s *Service) refreshPlan(tx *store.Tx, p plan) (plan, error) {
 }
 
 // takeOver removes the selected nodes from earlier upgrades, so that each node
-// belongs to the newest one. A request that has begun runs to its outcome. A node that
-// is up to date gets no new request to replace a failed one, so that is deleted.
+// belongs to the newest one. A request that has begun runs to its outcome. If a node
+// is up to date, its failed request is deleted, because no new request will replace
+// it.
 func (s *Service) takeOver(tx *store.Tx, p plan) error {
 	earlier, err := rollout.Select(tx, api.RolloutOfAgent, hasWork)
 	if err != nil {

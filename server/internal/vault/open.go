@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Open opens the vault of a server that has the database to itself, and that
+// Open opens the vault of a server that is the only user of the database, and that
 // therefore manages the secret key file at path. It creates a missing file only if
 // the vault is empty, and fails if the file does not decrypt the vault. Call
 // [Vault.Start] before serving requests.
@@ -60,8 +60,8 @@ func (v *Vault) open(ctx context.Context) error {
 	})
 }
 
-// createFile generates the secret key if that is the right response to readErr.
-// Otherwise it explains readErr.
+// createFile generates the secret key file if it is missing, v manages it and the
+// vault is empty. Otherwise it returns readErr with a remedy.
 func (v *Vault) createFile(ctx context.Context, readErr error) (keys []key, err error) {
 	var empty bool
 	err = v.store.View(ctx, func(tx *store.Tx) error {

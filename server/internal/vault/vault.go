@@ -122,7 +122,8 @@ func Verify(tx *store.Tx, path string) (content []byte, values int, err error) {
 	return content, values, rows.Err()
 }
 
-// contentFor returns a secret key file with exactly the keys that tx needs.
+// contentFor returns the content of a secret key file that has exactly the keys
+// needed to decrypt the vault keys in tx.
 func (v *Vault) contentFor(tx *store.Tx) ([]byte, error) {
 	ids, err := tx.QueryStrings(`SELECT DISTINCT secret_key_id FROM vault_keys ORDER BY secret_key_id`)
 	if err != nil {

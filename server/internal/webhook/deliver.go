@@ -25,14 +25,14 @@ const (
 	maxLargeBodies = 2
 )
 
-// retainedDeliveries is how many pushes to a webhook are recognized if replayed.
+// retainedDeliveries is how many deliveries are stored per webhook to detect replays.
 const retainedDeliveries = 1000
 
 // Results of a request, for metrics.
 const (
 	resultStarted  = "started"  // a build was created
 	resultIgnored  = "ignored"  // not a new push to a ref that the app uses
-	resultRefused  = "refused"  // such a push, but the app cannot be deployed
+	resultRefused  = "refused"  // a relevant push, but the app cannot be deployed
 	resultRejected = "rejected" // the response is an error
 )
 
@@ -145,10 +145,10 @@ func (s *Service) handlePush(
 		return res, "", err
 	}
 	res.Message = fmt.Sprintf("started build %s for a push to %.255q", res.BuildID, p.Ref)
-	return res, resultStarted, rememberDelivery(tx, r.ID, digest)
+	return res, resultStarted, recordDelivery(tx, r.ID, digest)
 }
 
-func rememberDelivery(tx *store.Tx, id, digest string) error {
+func recordDelivery(tx *store.Tx, id, digest string) error {
 	_, err := tx.Exec(`INSERT INTO webhook_deliveries (webhook_id, sha256, received_at) VALUES ($1, $2, $3)`,
 		id, digest, tx.Now.UnixMilli())
 	if err == nil {

@@ -54,8 +54,8 @@ func parsePush(header http.Header, body []byte) (p push, ignored string) {
 }
 
 // mismatch returns why the push affects none of the sources, or "" if it affects
-// one. Repositories are compared by name, because the server may know the host by
-// another address than the host itself does.
+// one. Repositories are compared by name, because the app's URL may use a different
+// host name than the git host reports.
 func (p push) mismatch(sources []api.GitSource) string {
 	name := cmp.Or(p.Project.PathWithNamespace, p.Repository.FullName)
 	defaultBranch := cmp.Or(p.Project.DefaultBranch, p.Repository.DefaultBranch)

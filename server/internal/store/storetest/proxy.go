@@ -15,7 +15,7 @@ import (
 
 // Proxy forwards connections to PostgreSQL and injects faults.
 type Proxy struct {
-	// URL replaces the database's URL.
+	// URL is the database URL that connects through the proxy.
 	URL string
 
 	mu                sync.Mutex

@@ -16,7 +16,7 @@ import (
 
 func TestRequestsAcrossServers(t *testing.T) {
 	t.Parallel()
-	cfgA, cfgB := configsSharing(t, storetest.MigratedPostgres(t))
+	cfgA, cfgB := sharedConfigs(t, storetest.MigratedPostgres(t))
 	cfgA.AllowSigned, cfgB.AllowSigned = true, true
 	cfgB.Intervals.Sweep = time.Hour // streams must not depend on the periodic token check
 	a, b := startServer(t, cfgA), startServer(t, cfgB)
@@ -35,8 +35,9 @@ func TestRequestsAcrossServers(t *testing.T) {
 	checkSignInAcrossServers(a, b)
 }
 
-// checkRetryDuringWait sends a request that queues one command to a, and retries it
-// on b while a waits for the result. b cannot tell that from a crash of a.
+// checkRetryDuringWait queues one command with a request to server a, and retries it
+// on server b while a waits for the result. To b, that looks the same as a crash of
+// a.
 func checkRetryDuringWait(a, b *testServer, path, body string) {
 	t := a.t
 	header := http.Header{"Authorization": {"Bearer " + a.token}, "Idempotency-Key": {"k"}, "Prefer": {"wait=60"}}
@@ -69,7 +70,8 @@ func checkRetryDuringWait(a, b *testServer, path, body string) {
 	}
 }
 
-// checkSignInAcrossServers uses credentials on b that a creates and revokes.
+// checkSignInAcrossServers creates and revokes credentials on server a, and uses
+// them on server b.
 func checkSignInAcrossServers(a, b *testServer) {
 	t := a.t
 	const create = `{"name": "ann", "scope": "read"}`
