@@ -131,7 +131,8 @@ func (a *Agent) retryKube(ctx context.Context, op func() error) error {
 	}
 }
 
-// warnUnsaved logs a failure to store something that the server will report again.
+// warnUnsaved logs a failure to save state. That is not fatal, because the agent
+// can get the same information from the server again.
 func (a *Agent) warnUnsaved(err error) {
 	if err != nil {
 		a.log.Warn("failed to save the agent's state", "err", err)

@@ -88,7 +88,7 @@ func TestNewProxyCAEndsTheWaitAfterARejection(t *testing.T) {
 	}
 }
 
-func TestTokenIsNotSpentUnlessTheSecretIsWritable(t *testing.T) {
+func TestTokenIsNotUsedUnlessTheSecretIsWritable(t *testing.T) {
 	kube := kubetest.New(t)
 	cfg, connections := testConfig(t, kube)
 	kube.Intercept(func(r kubetest.Request) int {

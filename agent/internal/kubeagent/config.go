@@ -17,7 +17,7 @@ import (
 type Config struct {
 	Server string // https://host:port of the agent listener or a relay
 	Token  string // join token; may be empty once the cluster has joined
-	Pin    string // of the fleet CA; used only to join
+	Pin    string // CA pin; used only to join
 	Tier   int    // highest access tier that the Helm release allows
 
 	Namespace      string // of the Helm release and the Secret
@@ -53,7 +53,7 @@ func (c Config) upgradeHint() string {
 		"--namespace %s --reset-then-reuse-values --set-string join.token=TOKEN`", c.Release, c.Namespace)
 }
 
-// replaceHint explains how to join again in place of a node that the server knows.
+// replaceHint explains how to join again in place of a registered node.
 func replaceHint(node string) string {
 	return fmt.Sprintf("run `beckon token create --kubernetes --replaces %s` "+
 		"and then the `helm upgrade` command that it prints", node)

@@ -11,8 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// heartbeatAgent implements heartbeat.Agent for a cluster. It needs nothing from the
-// Kubernetes API, so heartbeats continue while that is down.
+// heartbeatAgent implements heartbeat.Agent for a cluster. It does not use the
+// Kubernetes API, so heartbeats continue during an outage of that API.
 type heartbeatAgent struct {
 	capacity api.HeartbeatRequest // as seen by the container; the server does not show it
 	tier     int

@@ -15,8 +15,9 @@ import (
 // machineIDSalt separates the IDs of clusters from those of machines.
 const machineIDSalt = "beckon-cluster:v1"
 
-// defaultName is the host name that a cluster reports, and so its name unless the
-// token sets one. Kubernetes clusters have no name of their own.
+// defaultName returns the host name that a cluster reports. It becomes the node's
+// name unless the join token sets a name. Kubernetes clusters have no name of their
+// own.
 func defaultName(uid string) string {
 	if uid == "" {
 		return ""
@@ -25,7 +26,7 @@ func defaultName(uid string) string {
 }
 
 // join exchanges the token for an identity. If the server refuses and the cluster
-// already has an identity, that one remains in use.
+// already has an identity, the agent keeps using that identity.
 func (a *Agent) join(ctx context.Context, store *kubestate.Store) error {
 	stored, tokenHash := store.State(), hash(a.cfg.Token)
 	var uid string

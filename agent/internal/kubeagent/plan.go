@@ -20,7 +20,8 @@ const rejectionDelay = 15 * time.Minute
 // the hash of the current connection settings.
 //
 // Any token other than the one that the cluster joined with is sent to the server,
-// because only the server knows whether the cluster was revoked or is being replaced.
+// because only the server can determine whether the cluster was revoked or is being
+// replaced.
 func shouldJoin(s kubestate.State, cfg Config, settingsHash string, now time.Time) (join bool, err error) {
 	if r := s.Rejection; r != nil && r.Settings == settingsHash && now.Sub(r.At).Abs() < rejectionDelay {
 		return false, rejectionError(*r)

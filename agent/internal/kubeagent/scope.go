@@ -11,8 +11,8 @@ import (
 // scopeFields are the config fields that narrow the scope.
 var scopeFields = []string{"tier", "paused_collectors", "excluded_namespaces"}
 
-// scopeSetter is the inventory. After SetScope returns, it sends nothing outside
-// the scope.
+// scopeSetter is implemented by the inventory syncer. After SetScope returns, the
+// syncer sends nothing outside the scope.
 type scopeSetter interface{ SetScope(api.InventoryScope) }
 
 // scopeEnforcer passes the scope in the signed config to the inventory once the

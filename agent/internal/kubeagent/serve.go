@@ -101,7 +101,8 @@ func (a *Agent) loadNode(store *kubestate.Store) *state.Node {
 	return state.NewNode(store, &id, cached, a.log)
 }
 
-// configCursor routes the only cursor that is specific to this agent's loops.
+// configCursor passes the config cursor to the config syncer. The Kubernetes agent
+// has no other loop that is driven by a cursor.
 type configCursor struct{ config *docsync.Syncer }
 
 func (c configCursor) ObserveCursors(cursors api.Cursors) { c.config.ObserveCursor(cursors.Config) }

@@ -17,8 +17,9 @@ import (
 const DefaultServiceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 // InClusterConfig is like [rest.InClusterConfig] with the files token and ca.crt in
-// dir. Its clients never use a proxy, which is meant for the Beckon server. They
-// read the token again every minute and after a 401 response.
+// dir. Its clients never use a proxy, because the proxy settings apply only to the
+// Beckon server. The clients read the token again every minute and after a 401
+// response.
 func InClusterConfig(dir string, getenv func(string) string) (*rest.Config, error) {
 	host, port := getenv("KUBERNETES_SERVICE_HOST"), getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {

@@ -105,7 +105,8 @@ func run(c *urfave.Context) error {
 	return agent.Run(c.Context)
 }
 
-// writeTerminationLog writes failure to path, if there are both, and returns it.
+// writeTerminationLog writes failure to path and returns failure. It writes nothing
+// if path is empty or failure is nil.
 func writeTerminationLog(path string, failure error) error {
 	if path == "" || failure == nil {
 		return failure

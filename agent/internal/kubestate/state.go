@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// format is the version of [State]. A change that older agents would misread needs
-// a new one.
+// format is the version of [State]. Increment it for any change that older agents
+// would misread.
 const format = 1
 
 // ErrUnreadable is returned if the Secret's contents are corrupt or have an unknown

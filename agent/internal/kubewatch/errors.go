@@ -54,7 +54,7 @@ func describe(err error) string {
 	return text
 }
 
-// isRefused reports whether the API server denies access to a kind or lacks it.
+// isRefused reports whether the API server denies access to a kind or does not serve it.
 func isRefused(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsNotFound(err) }
 
 // errorEvent converts err to a watch event. It retains the status code and

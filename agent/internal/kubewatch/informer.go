@@ -29,7 +29,7 @@ const (
 	watchDuration = 2 * time.Minute
 	watchTimeout  = 15 * time.Second
 
-	// A failure is over once a watch has been open this long. The API server
+	// A collector counts as recovered once a watch has been open this long. The API server
 	// reports some errors as the first event of a watch.
 	recoveryDelay = time.Second
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// An entry is a reduced object. It implements [runtime.Object] so that it can take
-// the place of the original in lists.
+// An entry is the summary of a Kubernetes object. It implements [runtime.Object] so
+// that it can take the place of the original in lists.
 type entry struct {
 	key  api.KubeResourceKey
 	json string

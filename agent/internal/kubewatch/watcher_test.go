@@ -41,7 +41,7 @@ type fixture struct {
 	server  *kubetest.Server
 	account *kubetest.ServiceAccount
 	logs    bytes.Buffer
-	// If set, it may replace the response to a request by returning one or an error.
+	// If set, fault intercepts each request. Returning nil, nil lets the request through.
 	fault atomic.Pointer[roundTripFunc]
 }
 
@@ -105,7 +105,7 @@ func (f *fixture) wantNames(want ...string) {
 	}
 }
 
-// staysIn checks every 100 ms that the only collector has a state.
+// staysIn checks every 100 ms for d that the only collector is in the given state.
 func (f *fixture) staysIn(state api.CollectorState, errorText string, d time.Duration) {
 	f.t.Helper()
 	for end := time.Now().Add(d); ; time.Sleep(100 * time.Millisecond) {

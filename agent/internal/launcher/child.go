@@ -31,7 +31,7 @@ type child struct {
 
 	status syscall.WaitStatus
 	tail   tail
-	hung   atomic.Bool // it was stopped because it no longer reported that it was alive
+	hung   atomic.Bool // the launcher stopped the child for missing its liveness signals
 }
 
 func childEnv(launcherVersion string) []string {

@@ -3,7 +3,7 @@
 //
 // The launcher is the installed binary, which remote upgrades never replace. It runs
 // its own agent in the same process and any other version as a child. It acts only on
-// the durable [versions.Record] and on what it sees of the child, so a rollback needs
+// the durable [versions.Record] and on the child's observed behavior, so a rollback needs
 // nothing from the new version. See docs/adr/0042-agent-launcher.md.
 package launcher
 
@@ -245,7 +245,7 @@ func (l *launcher) runInstalled(ctx context.Context) error {
 	if l.watch(ctx, versions.Record{}, done); ctx.Err() != nil {
 		<-done
 	}
-	stop() // it does not exit by itself if it ran only because the record was unreadable
+	stop() // an agent that was started because the record was unreadable does not exit by itself
 	select {
 	case <-done:
 		debug.FreeOSMemory() // the process may now be only a launcher for months

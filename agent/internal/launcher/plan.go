@@ -20,7 +20,7 @@ const (
 	stableUptime = time.Hour
 )
 
-// observed is what the launcher knows besides the record.
+// observed holds the inputs to plan other than the record.
 type observed struct {
 	installed versions.BuildInfo
 	format    int              // of the state directory
@@ -85,7 +85,7 @@ func plan(r versions.Record, o observed) versions.Record {
 	return r
 }
 
-// selectInstalled makes a binary that the owner has installed the active version.
+// selectInstalled selects the installed binary after the machine's owner has replaced it.
 func selectInstalled(r versions.Record) versions.Record {
 	if t := r.Trial; t != nil && t.Version.Version != r.InstalledVersion {
 		r.Finish(t.Version, api.UpgradeRolledBack,

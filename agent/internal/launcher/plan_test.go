@@ -41,7 +41,7 @@ func TestPlan(t *testing.T) {
 		name      string
 		record    versions.Record
 		observed  observed
-		installed string // default 1.0.0, which the record knows
+		installed string // defaults to 1.0.0, the record's InstalledVersion
 		want      string
 		reason    string // of the last rollback
 	}{
@@ -55,7 +55,7 @@ func TestPlan(t *testing.T) {
 			want:     "- 1.2.0 1.1.0", reason: "started 3 times and never completed its trial; exit status 3",
 		},
 		{
-			name: "trial takes the launcher down with it", record: onTrial(c, 3),
+			name: "launcher is killed during every trial", record: onTrial(c, 3),
 			want: "- 1.2.0 1.1.0", reason: "the service or the machine was stopped",
 		},
 		{
@@ -144,7 +144,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-func TestRegularCrashesAddUp(t *testing.T) {
+func TestCrashesWithinStableUptimeAccumulate(t *testing.T) {
 	for uptime, want := range map[time.Duration]int{61 * time.Second: 5, 59 * time.Minute: 5, 2 * time.Hour: 1} {
 		var h history
 		for range 5 {

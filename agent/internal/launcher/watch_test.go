@@ -18,7 +18,7 @@ func TestTrialDeadline(t *testing.T) {
 	}{
 		{"no extension", 0, time.Hour},
 		{"overloaded for a while", 2, 2*time.Hour + 30*time.Minute},
-		{"overloaded for good", 10, maxTrial},
+		{"overloaded permanently", 10, maxTrial},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -16,7 +16,7 @@ func isCertTimeError(err error) bool {
 	return ok && invalid.Reason == x509.Expired
 }
 
-// fetchServerTime learns the server's time when the local clock is too far off
+// fetchServerTime gets the server's time when the local clock is too far off
 // to validate its certificate. The connection need not be trusted: the CA pin
 // authenticates the response and a nonce proves that it is fresh. See
 // PROTOCOL.md, "Trust document".

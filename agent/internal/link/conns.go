@@ -34,7 +34,8 @@ type connTracker struct {
 const maxOutageDials = 10
 
 // heartbeatDials is how many of those dials are reserved for heartbeats. All loops
-// dial when the agent starts, and could otherwise leave none to detect recovery.
+// dial when the agent starts. Without a reserve they could use up the limit, and
+// heartbeats could not detect recovery.
 const heartbeatDials = 4
 
 // heartbeatKey is the context key that marks a heartbeat request.

@@ -48,7 +48,7 @@ func TestExternalClientRefusesLocalAddresses(t *testing.T) {
 }
 
 func TestExternalClientChecksRedirects(t *testing.T) {
-	// The proxy also plays the part of the remote host.
+	// The proxy also acts as the remote host.
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if target := r.URL.Query().Get("to"); target != "" {
 			http.Redirect(w, r, target, http.StatusFound)

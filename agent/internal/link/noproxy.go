@@ -9,7 +9,7 @@ import (
 
 // A noProxyRule is one entry of NO_PROXY. It matches like
 // golang.org/x/net/http/httpproxy, which is not used because it silently
-// ignores invalid entries. A test compares the two.
+// ignores invalid entries. TestNoProxyMatchesHTTPProxy compares the two.
 type noProxyRule struct {
 	text           string
 	all            bool

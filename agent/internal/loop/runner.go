@@ -95,7 +95,7 @@ func (r *Runner) run(ctx context.Context, name string, wakeup Signal, step Step,
 		delay = jitter.Backoff(err, failures)
 		switch {
 		case !primary && affectsAllRequests(err):
-			delay = time.Hour // in effect, until the primary loop recovers
+			delay = time.Hour // the primary loop's recovery ends this wait early
 		case !primary && r.primaryFailing.Load():
 			delay += retry.MaxBackoff
 		case r.failures != nil:

@@ -90,7 +90,8 @@ func (h *Heartbeat) Hello() *api.Hello {
 	return hello
 }
 
-// RecordRequest tells an upgrade on trial whether the server is reachable.
+// RecordRequest passes the outcome of a heartbeat request to the upgrade manager,
+// which uses it to evaluate a version on trial.
 func (h *Heartbeat) RecordRequest(err error) { h.Upgrades.RecordHeartbeat(err) }
 
 // HandleResponse updates the status file, resends the results that the server is

@@ -17,7 +17,8 @@ const (
 	tunnelOverhead = 80
 )
 
-// errRangeConflict is wrapped in the middle of a sentence, hence its text.
+// errRangeConflict reports that the mesh range overlaps the node's network. Its
+// text is only a verb because callers wrap it in the middle of a sentence.
 var errRangeConflict = errors.New("overlaps")
 
 // hostNetwork describes the node's network, apart from the mesh interface.

@@ -112,7 +112,7 @@ func uninstall(ctx context.Context, n Names, device *wireguard.Device, f *firewa
 	if !n.inUse() {
 		return nil
 	}
-	if err := device.Remove(ctx); err != nil { // first, so that it never lacks its firewall rules
+	if err := device.Remove(ctx); err != nil { // first, so the interface never exists without its rules
 		return err
 	}
 	if err := f.remove(ctx); err != nil {
@@ -128,7 +128,7 @@ type Manager struct {
 	wakeup      loop.Signal
 	changed     loop.Signal // wakes the Reporter
 	spec        atomic.Pointer[spec]
-	rejectedKey atomic.Pointer[string] // a public key that another node has
+	rejectedKey atomic.Pointer[string] // a public key that the server rejected as a duplicate
 
 	// These fields are used only by Run.
 	device   *wireguard.Device

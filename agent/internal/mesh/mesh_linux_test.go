@@ -171,19 +171,19 @@ func echo(conn net.Conn, timeout time.Duration) error {
 	return errors.Join(writeErr, readErr)
 }
 
-const homeProxy = "198.19.0.2:7480"
+const memberProxy = "198.19.0.2:7480"
 
-// newMesh returns a connected gateway and node. Both drop input by default, like ufw.
-func newMesh(t *testing.T) (gateway, home *machine) {
+// newMesh returns a connected gateway and member. Both drop input by default, like ufw.
+func newMesh(t *testing.T) (gateway, member *machine) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	gateway, home = newMachine(t, 1), newMachine(t, 2)
-	if err := gateway.Connect("eth0", home.Namespace, "eth0"); err != nil {
+	gateway, member = newMachine(t, 1), newMachine(t, 2)
+	if err := gateway.Connect("eth0", member.Namespace, "eth0"); err != nil {
 		t.Fatal(err)
 	}
 	gateway.doc.Settings.Gateway = true
 	var peers []api.MeshPeer
-	for i, m := range []*machine{gateway, home} {
+	for i, m := range []*machine{gateway, member} {
 		m.sh(fmt.Sprintf(`ip address add 203.0.113.%d/24 dev eth0; ip route add default via 203.0.113.254
 			iptables -P INPUT DROP; iptables -A INPUT -i eth0 -m conntrack --ctstate ESTABLISHED -j ACCEPT`, i+1))
 		m.serveEcho(api.MeshProxyPort, 22)
@@ -193,38 +193,38 @@ func newMesh(t *testing.T) (gateway, home *machine) {
 		peers = append(peers, peer)
 	}
 	peers[0].Endpoint, peers[0].Gateway = "203.0.113.1:51820", true
-	gateway.doc.Peers, home.doc.Peers = peers[1:], peers[:1]
+	gateway.doc.Peers, member.doc.Peers = peers[1:], peers[:1]
 	gateway.send()
 	gateway.waitFor(api.MeshConfigured, api.PeerConnecting)
-	home.send()
-	home.waitFor(api.MeshConfigured, api.PeerConnected)
+	member.send()
+	member.waitFor(api.MeshConfigured, api.PeerConnected)
 	gateway.waitFor(api.MeshConfigured, api.PeerConnected)
-	return gateway, home
+	return gateway, member
 }
 
 func TestFirewallAdmitsOnlyIngressTraffic(t *testing.T) {
-	gateway, home := newMesh(t)
-	conn := gateway.connect(homeProxy)
+	gateway, member := newMesh(t)
+	conn := gateway.connect(memberProxy)
 
 	// The drops must not depend on the host's own rules.
 	container := newMachine(t, 3)
-	if err := home.Connect("br0", container.Namespace, "eth0"); err != nil {
+	if err := member.Connect("br0", container.Namespace, "eth0"); err != nil {
 		t.Fatal(err)
 	}
 	container.sh("ip address add 172.17.0.2/24 dev eth0; ip route add default via 172.17.0.1")
 	container.serveEcho(80)
 	gateway.sh("iptables -I INPUT -j ACCEPT")
-	home.sh(`ip address add 172.17.0.1/24 dev br0; echo 1 >/proc/sys/net/ipv4/ip_forward; iptables -I INPUT -j ACCEPT
+	member.sh(`ip address add 172.17.0.1/24 dev br0; echo 1 >/proc/sys/net/ipv4/ip_forward; iptables -I INPUT -j ACCEPT
 		iptables -t nat -A PREROUTING -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80
 		iptables -t nat -A POSTROUTING -s 172.17.0.0/24 -j MASQUERADE`)
 	gateway.connect("203.0.113.2:8080")
 	container.connect("203.0.113.1:22")
-	home.connect(homeProxy)
+	member.connect(memberProxy)
 
 	gateway.wantDropped("198.19.0.2:22")
 	gateway.wantDropped("198.19.0.2:8080")
-	home.wantDropped("198.19.0.1:7480")
-	container.wantDropped(homeProxy)
+	member.wantDropped("198.19.0.1:7480")
+	container.wantDropped(memberProxy)
 	container.wantDropped("198.19.0.1:7480")
 
 	for uid, want := range map[int]bool{proxyUID: true, proxyUID + 1: false} {
@@ -234,9 +234,9 @@ func TestFirewallAdmitsOnlyIngressTraffic(t *testing.T) {
 		}
 	}
 
-	home.sh("iptables -t mangle -F")
+	member.sh("iptables -t mangle -F")
 	wait.For(t, "the repair", func() error {
-		_, err := home.Run("iptables -t mangle -S PREROUTING | grep BECKON-MESH")
+		_, err := member.Run("iptables -t mangle -S PREROUTING | grep BECKON-MESH")
 		return err
 	})
 	gateway.wantDropped("198.19.0.2:22")
@@ -244,16 +244,16 @@ func TestFirewallAdmitsOnlyIngressTraffic(t *testing.T) {
 	if err := echo(conn, wait.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	home.doc.Peers[0].Gateway = false
-	home.send()
-	home.waitFor(api.MeshConfigured, api.PeerConnected)
+	member.doc.Peers[0].Gateway = false
+	member.send()
+	member.waitFor(api.MeshConfigured, api.PeerConnected)
 	if echo(conn, time.Second) == nil {
 		t.Error("the connection of a former gateway still works")
 	}
 }
 
 func TestNothingIsForwardedIntoTheMesh(t *testing.T) {
-	gateway, home := newMesh(t)
+	gateway, member := newMesh(t)
 	container := newMachine(t, 3)
 	if err := gateway.Connect("br0", container.Namespace, "eth0"); err != nil {
 		t.Fatal(err)
@@ -261,9 +261,9 @@ func TestNothingIsForwardedIntoTheMesh(t *testing.T) {
 	container.sh("ip address add 172.17.0.2/24 dev eth0; ip route add default via 172.17.0.1")
 	gateway.sh(`ip address add 172.17.0.1/24 dev br0; echo 1 >/proc/sys/net/ipv4/ip_forward
 		iptables -t nat -A POSTROUTING -s 172.17.0.0/24 -j MASQUERADE`)
-	home.sh("iptables -A INPUT -p tcp --dport 7480 -j ACCEPT")
+	member.sh("iptables -A INPUT -p tcp --dport 7480 -j ACCEPT")
 	container.connect("203.0.113.2:7480")
-	container.wantDropped(homeProxy)
+	container.wantDropped(memberProxy)
 }
 
 func TestRemovalTakesEffectDespiteOtherErrors(t *testing.T) {
@@ -289,9 +289,9 @@ func TestRemovalTakesEffectDespiteOtherErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			gateway, _ := newMesh(t)
-			conn := gateway.connect(homeProxy)
+			conn := gateway.connect(memberProxy)
 			tc.damage(gateway)
-			if tc.reason != api.MeshRangeConflict { // which leaves no use for the old interface
+			if tc.reason != api.MeshRangeConflict { // a range conflict removes the interface
 				gateway.send()
 				gateway.waitFor(tc.reason, api.PeerConnected)
 				if err := echo(conn, wait.Timeout); err != nil {
@@ -333,16 +333,16 @@ func TestInterfaceIsRemovedIfRulesCannotBeInstalled(t *testing.T) {
 }
 
 func TestRestartLeavesTunnelAlone(t *testing.T) {
-	gateway, home := newMesh(t)
+	gateway, member := newMesh(t)
 	const sent = 100_000 // a peer that is added again counts from zero
-	conn := gateway.connect(homeProxy)
+	conn := gateway.connect(memberProxy)
 	go conn.Write(make([]byte, sent))
 	if _, err := io.CopyN(io.Discard, conn, sent); err != nil {
 		t.Fatal(err)
 	}
 	snapshot := func() (text string) {
-		err := home.Do(func() error {
-			s, err := home.cfg.Names.device().Status()
+		err := member.Do(func() error {
+			s, err := member.cfg.Names.device().Status()
 			for _, p := range s.Peers {
 				text += fmt.Sprint(s.ListenPort, p.Peer, p.ReceivedBytes >= sent)
 			}
@@ -351,18 +351,18 @@ func TestRestartLeavesTunnelAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return text + home.sh("ip -o link show "+home.cfg.Names.Interface+" | cut -d: -f1; iptables -S")
+		return text + member.sh("ip -o link show "+member.cfg.Names.Interface+" | cut -d: -f1; iptables -S")
 	}
 	before := snapshot()
-	home.stop()
+	member.stop()
 	proxy := testConfig(t, "").Proxy.(*fakeProxy)
-	home.cfg.Proxy = proxy
-	home.manager = New(home.cfg)
-	if home.send(); len(proxy.networks) != 1 {
+	member.cfg.Proxy = proxy
+	member.manager = New(member.cfg)
+	if member.send(); len(proxy.networks) != 1 {
 		t.Error("the proxy did not get the network before Run")
 	}
-	home.start()
-	home.waitFor(api.MeshConfigured, api.PeerConnected)
+	member.start()
+	member.waitFor(api.MeshConfigured, api.PeerConnected)
 	if after := snapshot(); after != before || len(proxy.networks) != 1 {
 		t.Errorf("after %d network changes, the state is\n%s\nwant\n%s", len(proxy.networks), after, before)
 	}
@@ -370,24 +370,24 @@ func TestRestartLeavesTunnelAlone(t *testing.T) {
 
 // In each case, WireGuard's own timers would take about two minutes.
 func TestIdleNodeReconnects(t *testing.T) {
-	for name, fault := range map[string]func(gateway, home *machine){
+	for name, fault := range map[string]func(gateway, member *machine){
 		"gateway reboot": func(gateway, _ *machine) {
 			gateway.stop()
 			gateway.uninstall()
 			gateway.start()
 		},
-		"gateway reboot and new address": func(gateway, home *machine) {
+		"gateway reboot and new address": func(gateway, member *machine) {
 			gateway.stop()
 			gateway.uninstall()
-			home.sh("ip address flush dev eth0; ip address add 203.0.113.77/24 dev eth0")
+			member.sh("ip address flush dev eth0; ip address add 203.0.113.77/24 dev eth0")
 			gateway.start()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			gateway, home := newMesh(t)
-			fault(gateway, home)
+			gateway, member := newMesh(t)
+			fault(gateway, member)
 			gateway.waitFor(api.MeshConfigured, api.PeerConnected)
-			gateway.connect(homeProxy)
+			gateway.connect(memberProxy)
 		})
 	}
 }

@@ -223,7 +223,7 @@ func sendLivenessPackets(from netip.Addr, to []netip.Addr) {
 	}
 	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: from.AsSlice()})
 	if err != nil {
-		return // the address was just removed, which the next check repairs
+		return // the address was just removed; the next check restores it
 	}
 	defer conn.Close()
 	_ = conn.SetWriteDeadline(time.Now().Add(time.Second))

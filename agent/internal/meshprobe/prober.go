@@ -40,9 +40,9 @@ var ErrTimeout = errors.New("the probe timed out")
 // errAgentDown means that the node's proxy responded but could not reach its agent.
 var errAgentDown = errors.New("the agent is not running")
 
-// Result is what a gateway knows about a node. It must not be modified.
+// Result is the outcome of probing a node. It must not be modified.
 type Result struct {
-	// Status is the last one that the node published. It is nil if only the node's
+	// Status is the last status that the node published. It is nil if only the node's
 	// proxy has responded so far.
 	Status *Status
 	// Err is why the last probe failed. It is nil if the proxy responded, even if the

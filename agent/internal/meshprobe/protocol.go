@@ -1,5 +1,5 @@
-// Package meshprobe implements both ends of the probe with which a gateway learns
-// which backends a mesh node can serve.
+// Package meshprobe implements both ends of the probe with which a gateway
+// discovers which backends a mesh node can serve.
 //
 // The gateway's [Prober] long-polls the node's [Server] through the tunnel and the
 // node's proxy, so it tests the path that requests take. Each poll confirms the

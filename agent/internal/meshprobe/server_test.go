@@ -1,6 +1,6 @@
 package meshprobe
 
-// Package gateway tests the Server and the Prober together.
+// The tests of package gateway cover the Server and the Prober together.
 
 import (
 	"net/http"

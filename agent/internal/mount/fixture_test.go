@@ -109,7 +109,7 @@ func (f *fixture) apply(rev Revision, policy api.ConflictPolicy) {
 	f.must(f.Apply(f.t.Context(), rev, "web", ""))
 }
 
-// deploy applies a revision, makes it final and returns its mounts.
+// deploy applies a revision, discards its undo records and returns its mounts.
 func (f *fixture) deploy(rev Revision) []api.Mount {
 	f.t.Helper()
 	f.apply(rev, "")

@@ -230,7 +230,7 @@ func (m *merge) backUp(name string, keepInode bool) error {
 	if err := m.backups.mkdirAll(path.Dir(backup), 0o700); err != nil {
 		return err
 	}
-	defer m.backups.removeEmptyParents(backup) // in case of failure
+	defer m.backups.removeEmptyParents(backup) // a failure may leave empty directories
 	if !keepInode {
 		return m.data.move(name, m.backups, backup)
 	}

@@ -153,8 +153,9 @@ func (m *merge) plan(ctx context.Context, policy api.ConflictPolicy) (steps []st
 	return steps, nil
 }
 
-// changedPaths returns the paths to merge: those that the upload lacks, children
-// first, then the rest, parents first. No other file on the node is ever read.
+// changedPaths returns the paths to merge: first the paths that are missing from
+// the upload (children before parents), then the others (parents before children).
+// No other file on the node is ever read.
 func (m *merge) changedPaths() []string {
 	// A source that is missing on the operator's machine is uploaded as an empty
 	// directory, which must not replace a file.

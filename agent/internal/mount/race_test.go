@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// A container that mounts only site/a redirects the merge to site, where it
-// would turn the source of another container's mount into a symlink. Files are
-// written as PATH=CONTENT, and symlinks as PATH=@TARGET.
+// A container that mounts only site/a uses a symlink to redirect the merge to site.
+// There, the merge could turn the source of another container's mount into a
+// symlink. Files are written as PATH=CONTENT, and symlinks as PATH=@TARGET.
 func TestContainerCannotRedirectMergeOutOfItsMount(t *testing.T) {
 	for _, change := range []string{"", "a/sub/b=2", "a/sub/b=@a/host", "a/sub/b=1 a/sub/c/d=1"} {
 		f := newFixture(t)

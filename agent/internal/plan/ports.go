@@ -43,8 +43,8 @@ func Slots(spec api.AppSpec, usage PortUsage, isFree func(api.Port) bool) ([]des
 			slot := desired.Slot{Service: name, Replica: i + 1, Ports: slices.Clone(service.InstancePorts())}
 			slots = append(slots, slot)
 			if len(slot.Ports) > len(service.Ports) {
-				// A process behind the proxy gets a new loopback port, so that it can start while
-				// the old one is still serving.
+				// A process behind the proxy gets a new loopback port, so that it
+				// can start while the old one is still serving.
 				taken = append(taken, usage.Previous[slot.Name()]...)
 			}
 		}

@@ -134,7 +134,7 @@ func assessExited(rev *desired.Revision, slot desired.Slot, inst Instance, o Obs
 func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observed) Status {
 	if inst.State == workload.Restarting || inst.Unstable {
 		status := Status{Phase: Starting, State: api.InstanceRestarting, Message: DescribeExit(inst.Instance)}
-		if inst.State == workload.Restarting && !mayStopCrashing(rev, inst, o) {
+		if inst.State == workload.Restarting && !mayRecoverFromCrashes(rev, inst, o) {
 			status.Phase = Failed
 		}
 		return status
@@ -178,10 +178,10 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observe
 	return status
 }
 
-// mayStopCrashing reports whether a crashing instance is worth waiting for. Many
+// mayRecoverFromCrashes reports whether a crashing instance is worth waiting for. Many
 // services rely on their restart policy to wait for a database, which can take
 // a minute to initialize and often has no health check.
-func mayStopCrashing(rev *desired.Revision, inst Instance, o Observed) bool {
+func mayRecoverFromCrashes(rev *desired.Revision, inst Instance, o Observed) bool {
 	if len(rev.Spec.Services) == 1 {
 		return false
 	}
@@ -230,8 +230,9 @@ func namespaceOwnerReplaced(rev *desired.Revision, slot desired.Slot, o Observed
 	return len(slot.OwnerIDs) > 0 && !maps.Equal(slot.OwnerIDs, OwnerIDs(rev, slot.Service, o))
 }
 
-// namespaceOwnerRestarted reports whether an instance has joined the namespace of one that
-// has restarted since. Docker leaves it in the old namespace, without a network.
+// namespaceOwnerRestarted reports whether inst shares the namespace of another
+// instance that has since restarted. Docker leaves inst in the old namespace,
+// without a network.
 func namespaceOwnerRestarted(rev *desired.Revision, inst Instance, o Observed) bool {
 	owners := OwnerIDs(rev, inst.Service, o)
 	return inst.State == workload.Running && slices.ContainsFunc(o.Instances, func(owner Instance) bool {

@@ -17,8 +17,8 @@ type Traffic struct {
 }
 
 // RouteTraffic selects the instances of a service that should receive requests.
-// Those of a pending revision are selected only if the current revision has none,
-// so that a start-first deploy switches when it is committed.
+// Instances of a pending revision are selected only if the current revision has
+// none that can serve, so that a start-first deploy switches when it is committed.
 func RouteTraffic(app desired.App, service string, o Observed) (t Traffic) {
 	for _, rev := range app.Revisions() {
 		if len(t.Instances) > 0 {
@@ -53,7 +53,7 @@ func canServe(app desired.App, slot desired.Slot, inst Instance) bool {
 }
 
 // Aliases returns the aliases that an app needs once its pending revision is current.
-// A port gets one if it is no longer routed and all of its remaining routes have moved
+// A port gets an alias if it is no longer routed and all of its remaining routes have moved
 // to the same port. No alias is needed if the service has a single routed port before
 // and after, because gateways then ignore the port number.
 func Aliases(app desired.App) (aliases []desired.Alias) {

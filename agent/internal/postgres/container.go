@@ -110,7 +110,8 @@ func containerSpec(r record, network api.NetworkSpec) workload.InstanceSpec {
 }
 
 // ensureContainer returns the database's container and removes any others. It
-// creates one if there is none, or if r.Replacing is set and none matches r.
+// creates a container if the database has none, or if r.Replacing is set and no
+// container matches r.
 func (m *Manager) ensureContainer(ctx context.Context, r record) (workload.Instance, error) {
 	engine, spec := m.cfg.Engine, containerSpec(r, m.cfg.Firewall.Network(r.ID))
 	all, err := engine.List(ctx, r.ID)

@@ -316,8 +316,8 @@ func (f *fixture) testLifecycle() {
 	f.wantSQL("TABLE t", "42")
 }
 
-// useOtherSettings replaces the container with one as another version of the agent
-// might have created it, and restarts the agent.
+// useOtherSettings replaces the container with one that has different settings, as
+// if another agent version had created it. It then restarts the agent.
 func (f *fixture) useOtherSettings() {
 	ctx, r := f.t.Context(), *f.recordOf(f.databases[f.payload.DatabaseID])
 	spec := containerSpec(r, f.cfg.Firewall.Network(r.ID))
@@ -394,7 +394,7 @@ func (f *fixture) testVersionChange() {
 	f.wantError(err, "incompatible")
 	f.wantSQL("TABLE t", "42")
 
-	// Without a record, the data directory decides.
+	// Without a record, the version is read from the data directory.
 	container = f.container()
 	f.must(f.records.delete(f.payload.DatabaseID))
 	f.restartAgent()

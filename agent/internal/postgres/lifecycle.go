@@ -265,8 +265,9 @@ func (m *Manager) Purge(ctx context.Context, p api.DBPayload) (res api.EmptyResu
 	return res, m.records.delete(p.DatabaseID)
 }
 
-// detail returns an error's message without the code of an [api.Error]. The
-// dispatcher reports only the detail of a wrapped one, which would lose context.
+// detail returns an error's message without the code of an [api.Error]. Use it
+// instead of wrapping: for a wrapped api.Error, the dispatcher reports only the
+// detail and drops the added context.
 func detail(err error) string {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Detail

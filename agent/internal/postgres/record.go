@@ -27,9 +27,10 @@ type record struct {
 	// ID of the last db.provision command that succeeded.
 	ProvisionedBy string `json:"provisioned_by,omitempty"`
 	Stopped       bool   `json:"stopped,omitempty"`
-	// Set while a db.provision command may replace the container, and until an
-	// unsuccessful one is reverted. At all other times the container is left as it
-	// is, even if another version of the agent would configure it differently.
+	// Set while a db.provision command may replace the container and, if the
+	// command fails, until its changes are reverted. At all other times the
+	// container is left as it is, even if another version of the agent would
+	// configure it differently.
 	Replacing bool `json:"replacing,omitempty"`
 	// Set before the data is deleted. The record stays until the backups are purged.
 	Removed bool `json:"removed,omitempty"`

@@ -13,7 +13,7 @@ import (
 )
 
 // Reporter sends the status and logs of databases and the list of local backups to
-// the server. A node that has neither sends nothing.
+// the server. A node without databases or backups sends nothing.
 type Reporter struct {
 	manager  *Manager
 	link     *link.Link
@@ -36,8 +36,8 @@ func (r *Reporter) Run(ctx context.Context) error {
 	})
 }
 
-// reportAll reports each database separately, because the server rejects a whole
-// request if it attributes one database in it to another node.
+// reportAll reports each database separately, because the server rejects the whole
+// request if any database in it belongs to another node.
 func (r *Reporter) reportAll(ctx context.Context) error {
 	m := r.manager
 	all, err := m.cfg.Backups.List()
@@ -55,7 +55,7 @@ func (r *Reporter) reportAll(ctx context.Context) error {
 		}
 		report := api.DatabaseReport{Backups: backups[db.id]}
 		if record.Removed {
-			// A restored server may not know about the removal. Without a spec, the
+			// A restored server may have no record of the removal. Without a spec, the
 			// status cannot cause the database to be adopted.
 			report.Databases = []api.DatabaseStatus{{
 				DatabaseID: db.id, State: api.DatabaseStopped, Message: errRemoved(record.Spec.Name).Detail,

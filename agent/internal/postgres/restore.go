@@ -235,7 +235,7 @@ func (c cluster) watchSpace(ctx context.Context, free int64) error {
 		if retry.Sleep(ctx, time.Duration(delayMS)*time.Millisecond); ctx.Err() != nil {
 			return nil
 		}
-		if current, err := c.freeBytes(ctx); err == nil { // the load notices if the container is gone
+		if current, err := c.freeBytes(ctx); err == nil { // if the container is gone, the load itself fails
 			free = current
 		}
 	}

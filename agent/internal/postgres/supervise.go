@@ -78,7 +78,7 @@ func (m *Manager) converge(ctx context.Context, db *database, r record) error {
 	readyCtx, cancel := context.WithTimeout(ctx, superviseInterval)
 	defer cancel()
 	if db.clean && m.statusOf(db).State == api.DatabaseRunning || c.waitReady(readyCtx, r.Spec.Version) != nil {
-		return nil // nothing to clean up, or not ready, which observe then reports
+		return nil // nothing to clean up, or not ready (observe reports that)
 	}
 	return m.cleanUp(ctx, db, c, r)
 }
@@ -99,7 +99,8 @@ func (m *Manager) observe(ctx context.Context, db *database, repairErr error) ap
 }
 
 // observeBusy is like observe for a database that a command is using. It ignores
-// downtime, which the command may be causing and reports itself.
+// downtime, because the command may be the cause and reports the status when it
+// finishes.
 func (m *Manager) observeBusy(ctx context.Context, db *database) {
 	db.observeMu.Lock()
 	defer db.observeMu.Unlock()

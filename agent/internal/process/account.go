@@ -126,8 +126,8 @@ func mkdirTraversable(path string) error {
 	return os.Chmod(path, mode) // override the umask
 }
 
-// restrictToApp lets only one app traverse a directory. The agent remains
-// its owner, so the app cannot expose its files by changing their modes.
+// restrictToApp lets only one app traverse a directory. The agent still owns the
+// directory, so the app cannot expose the files inside by changing their modes.
 func restrictToApp(dir string, owner Owner) error {
 	return errors.Join(os.Chown(dir, -1, owner.GID), os.Chmod(dir, 0o710))
 }

@@ -7,7 +7,8 @@ import (
 )
 
 // Supervisors outlive upgrades and downgrades of the agent, so the two can have
-// different versions. Fields may be added to their files, but these must remain.
+// different versions. Fields may be added to the files that they share, but the
+// fields below must remain.
 func TestFileFormatsAreStable(t *testing.T) {
 	for _, tc := range []struct {
 		name    string

@@ -92,7 +92,7 @@ func TestAppsAreIsolated(t *testing.T) {
 	} {
 		lines := c.agent.waitLine(c.agent.run(c.app, script, attacker), "done")
 		if got := strings.Join(lines, " "); got != c.want {
-			t.Errorf("app %s in %s achieved %q, want %q", c.app, c.agent.driver.dir, got, c.want)
+			t.Errorf("app %s in %s: allowed operations = %q, want %q", c.app, c.agent.driver.dir, got, c.want)
 		}
 	}
 }

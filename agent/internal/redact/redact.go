@@ -73,7 +73,7 @@ func encodings(value string) []string {
 
 // Mask replaces each run of secret text with [Placeholder]. Values may overlap.
 //
-// Runtimes truncate long lines without knowing the secrets, so Mask also hides
+// Runtimes truncate long lines before secrets are masked, so Mask also hides
 // the start of a value that is cut off by an ellipsis at the end of a line.
 func (m *Masker) Mask(text string) string {
 	if m == nil {

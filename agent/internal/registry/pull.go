@@ -153,7 +153,7 @@ func (p *pull) serveBlob(w http.ResponseWriter, r request, digest string, size i
 		Size: size, RangeSize: rangeBytes, TransferOptions: p.options,
 	}.ToWriter(r.Context(), out)
 	switch {
-	case errors.Is(err, errEngineGone):
+	case errors.Is(err, errEngineDisconnected):
 	case err != nil:
 		return fmt.Errorf("download layer %s: %w", shortDigest(digest), err)
 	default:
@@ -177,7 +177,7 @@ func (p *pull) finishBlob(size int64) {
 	p.inFlight -= size
 }
 
-var errEngineGone = errors.New("the engine closed the connection")
+var errEngineDisconnected = errors.New("the engine closed the connection")
 
 // holdBackWriter withholds the last byte of a blob, so that the engine does not
 // receive the complete blob before it has been verified.
@@ -193,7 +193,7 @@ func (h *holdBackWriter) Write(data []byte) (int, error) {
 		data, h.last = data[:n-1], []byte{data[n-1]}
 	}
 	if _, err := h.w.Write(data); err != nil {
-		return 0, errEngineGone
+		return 0, errEngineDisconnected
 	}
 	return n, nil
 }

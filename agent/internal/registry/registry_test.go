@@ -121,7 +121,7 @@ func TestCredentialIsLimitedToOnePull(t *testing.T) {
 	}
 }
 
-func TestPullResumesAfterACut(t *testing.T) {
+func TestPullResumesAfterDisconnect(t *testing.T) {
 	f := newPullFixture(t)
 	f.editBody = func(_ string, body io.Reader) io.Reader {
 		content, _ := io.ReadAll(body)

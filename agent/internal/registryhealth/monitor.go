@@ -1,5 +1,5 @@
-// Package registryhealth checks whether the node can use the built-in registry, for
-// the health in its heartbeats. See PROTOCOL.md, "Health".
+// Package registryhealth checks whether the node can use the built-in registry.
+// Heartbeats report the result. See PROTOCOL.md, "Health".
 package registryhealth
 
 import (
@@ -47,11 +47,11 @@ type Monitor struct {
 	cfg    Config
 	wakeup loop.Signal
 
-	mu       sync.Mutex
-	health   *api.RegistryHealth // nil if unknown
-	failures int                 // consecutive failed checks
-	outages  int                 // failed heartbeats since the agent started
-	nextAt   time.Time           // earliest time of the next request
+	mu               sync.Mutex
+	health           *api.RegistryHealth // nil if unknown
+	failures         int                 // consecutive failed checks
+	failedHeartbeats int                 // since the agent started
+	nextAt           time.Time           // earliest time of the next request
 }
 
 // New returns a Monitor.
@@ -86,7 +86,7 @@ func (m *Monitor) RecordHeartbeat(err error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.outages++
+	m.failedHeartbeats++
 	if m.failures > 0 {
 		m.health, m.failures = nil, 0
 	}
@@ -106,14 +106,14 @@ func (m *Monitor) check(ctx context.Context) {
 		return
 	}
 	m.mu.Lock()
-	due, outages := !time.Now().Before(m.nextAt), m.outages
+	due, failedHeartbeats := !time.Now().Before(m.nextAt), m.failedHeartbeats
 	m.mu.Unlock()
 	if !due {
 		return
 	}
 	_, err := link.Call(ctx, m.cfg.Link, api.GetRegistry, api.RegistryRequest{}, 0)
 	if ctx.Err() == nil {
-		m.record(err, outages)
+		m.record(err, failedHeartbeats)
 	}
 }
 
@@ -125,9 +125,9 @@ func (m *Monitor) reset(health api.RegistryHealth) {
 	m.setLocked(health)
 }
 
-// record records the result of a request. outages is the value of m.outages when
+// record records the result of a request. failedHeartbeats is the value of m.failedHeartbeats when
 // the request began.
-func (m *Monitor) record(err error, outages int) {
+func (m *Monitor) record(err error, failedHeartbeats int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -135,7 +135,7 @@ func (m *Monitor) record(err error, outages int) {
 		m.failures = 0
 		m.nextAt = time.Now().Add(minInterval + m.cfg.Jitter.UpTo(maxInterval-minInterval))
 		m.setLocked(api.RegistryHealth{Configured: err == nil, Reachable: err == nil})
-	case outages == m.outages:
+	case failedHeartbeats == m.failedHeartbeats:
 		m.failures++
 		m.nextAt = time.Now().Add(retryDelay)
 		m.setLocked(api.RegistryHealth{

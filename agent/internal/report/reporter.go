@@ -98,7 +98,7 @@ func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
 
 // viewIsCurrent reports whether r.view can be compared with the node's state. It
 // cannot while a command result or a hello (a heartbeat that fully describes the
-// node) is waiting to be sent, because either changes what the server knows.
+// node) is waiting to be sent, because either one changes the server's records.
 func (r *Reporter) viewIsCurrent() bool {
 	unsent, err := r.cfg.Journal.List(journal.Finished)
 	return err == nil && len(unsent) == 0 && !r.cfg.Heartbeat.HelloPending()

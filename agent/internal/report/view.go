@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// serverView tracks what the server knows about the node's deployments. The maps
+// serverView tracks the server's records of the node's deployments. The maps
 // are keyed by deployment ID.
 type serverView struct {
 	mu     sync.Mutex

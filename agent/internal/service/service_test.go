@@ -87,13 +87,13 @@ func TestInstallAndUninstall(t *testing.T) {
 
 func TestInstallPreservesOtherSettings(t *testing.T) {
 	f := newFiles(t, map[string]string{envFile: "# A=comment\nA='one two'\nB=old\n B = older\nC=last"})
-	const awkward = `/srv/a "b" \$c`
-	install(t, f, map[string]string{"A": "one two", "B": awkward})
+	const needsQuoting = `/srv/a "b" \$c`
+	install(t, f, map[string]string{"A": "one two", "B": needsQuoting})
 	data, _ := os.ReadFile(f.Root + envFile)
 	if !strings.HasPrefix(string(data), "# A=comment\nA='one two'\nC=last\nB=") {
 		t.Errorf("environment file = %q, want only B changed", data)
 	}
-	want := map[string]string{"A": "one two", "B": awkward, "C": "last"}
+	want := map[string]string{"A": "one two", "B": needsQuoting, "C": "last"}
 	if got, err := f.Environment(); err != nil || !maps.Equal(got, want) {
 		t.Errorf("Environment() = %q, %v, want %q", got, err, want)
 	}

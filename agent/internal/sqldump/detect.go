@@ -27,7 +27,7 @@ const (
 	remedyDecompress = "extract it first, or compress the dump once with gzip"
 )
 
-// unsupportedMagic lists the binary files that are mistaken for dumps.
+// unsupportedMagic lists binary formats that users may mistake for dumps.
 var unsupportedMagic = []struct{ prefix, name, remedy string }{
 	{"PK\x03\x04", "a zip archive", remedyDecompress},
 	{"7z\xbc\xaf", "a 7-Zip archive", remedyDecompress},
@@ -40,7 +40,7 @@ var unsupportedMagic = []struct{ prefix, name, remedy string }{
 	{"SQLite format 3", "an SQLite database", remedyUsePGDump},
 }
 
-// unsupportedText lists the text files that are mistaken for dumps.
+// unsupportedText lists text formats that users may mistake for dumps.
 var unsupportedText = []struct {
 	pattern      *regexp.Regexp
 	name, remedy string
