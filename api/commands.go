@@ -225,7 +225,7 @@ type CommandStatus struct {
 	// Position among the node's unacked commands, starting at 1. Omitted once
 	// acked.
 	Position int `json:"queue_position,omitempty"`
-	// Name of the requesting operator token, or its ID if it has no name.
+	// Name of the operator who requested the command.
 	RequestedBy string `json:"requested_by,omitempty"`
 	// W3C traceparent of the command's span.
 	TraceParent string     `json:"traceparent,omitempty"`

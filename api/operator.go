@@ -86,7 +86,7 @@ func (r CreateOperatorTokenRequest) Validate() error {
 // OperatorToken is the metadata of an operator token, without its secret.
 type OperatorToken struct {
 	ID string `json:"id"`
-	// Omitted for tokens created locally on the server host.
+	// Tokens created on the server host are named admin, admin-2 and so on.
 	Name      string             `json:"name,omitempty"`
 	Scope     Scope              `json:"scope"`
 	State     OperatorTokenState `json:"state"`

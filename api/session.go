@@ -36,8 +36,8 @@ type IdentityRequest struct{}
 
 // Identity describes an authenticated operator.
 type Identity struct {
-	// Name of the operator token or OpenID Connect user. For an unnamed token,
-	// its ID.
+	// Name of the operator token or OpenID Connect user, as it appears in the
+	// audit log.
 	Name  string `json:"name"`
 	Scope Scope  `json:"scope"`
 	// Names of the apps that the caller is limited to. Omitted if there is no limit.
@@ -74,8 +74,8 @@ type SignInLink struct {
 // Session is a browser's sign-in to the console, without its secret.
 type Session struct {
 	ID string `json:"id"`
-	// Name of the operator token or OpenID Connect user. For an unnamed token,
-	// its ID.
+	// Name of the operator token or OpenID Connect user, as it appears in the
+	// audit log.
 	Name string `json:"name"`
 	// ID of the operator token or user, as it appears in the audit log.
 	ActorID string `json:"actor_id"`

@@ -9,6 +9,7 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -61,23 +62,48 @@ func NewOperators(st *store.Store) *Operators {
 	return o
 }
 
-// CreateAdminToken creates an unnamed admin token that never expires. It is for
-// commands run on the server host.
+// adminName is the name of the first admin token.
+const adminName = "admin"
+
+// CreateAdminToken creates an admin token that never expires. It is for commands
+// run on the server host. The token is named "admin", "admin-2" and so on.
 func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err error) {
 	token, hash := NewToken(OperatorPrefix)
-	err = o.store.Mutate(ctx, func(tx *store.Tx) error {
-		_, err := insert(tx, api.OperatorToken{Scope: api.ScopeAdmin}, hash)
-		return err
-	})
-	return token, err
+	for {
+		err = o.store.Mutate(ctx, func(tx *store.Tx) error {
+			name, err := unusedAdminName(tx)
+			if err == nil {
+				_, err = insert(tx, api.OperatorToken{Name: name, Scope: api.ScopeAdmin}, hash)
+			}
+			return err
+		})
+		if !o.store.IsUniqueViolation(err) { // otherwise, a concurrent call took the name
+			return token, err
+		}
+	}
+}
+
+// unusedAdminName also skips the names of revoked tokens, so that the audit log
+// does not show one name for two tokens.
+func unusedAdminName(tx *store.Tx) (string, error) {
+	rows, err := tx.Query(`SELECT name FROM operator_tokens WHERE name LIKE $1`, adminName+"%")
+	if err != nil {
+		return "", fmt.Errorf("list admin token names: %w", err)
+	}
+	used, err := store.Collect(rows, store.ScanText)
+	name := adminName
+	for n := 2; slices.Contains(used, name); n++ {
+		name = fmt.Sprintf("%s-%d", adminName, n)
+	}
+	return name, err
 }
 
 // errTokensExist rolls back CreateFirstToken.
 var errTokensExist = errors.New("operator tokens exist")
 
 // CreateFirstToken is like [Operators.CreateAdminToken], but returns "" if any
-// operator token has ever been created. If ctx is audited, only one of several
-// concurrent calls creates a token, even on different servers.
+// operator token has ever been created. Only one of several concurrent calls
+// creates a token, even on different servers.
 func (o *Operators) CreateFirstToken(ctx context.Context) (string, error) {
 	token, hash := NewToken(OperatorPrefix)
 	err := o.store.Mutate(ctx, func(tx *store.Tx) error {
@@ -88,11 +114,11 @@ func (o *Operators) CreateFirstToken(ctx context.Context) (string, error) {
 		if exists {
 			return errTokensExist
 		}
-		_, err := insert(tx, api.OperatorToken{Scope: api.ScopeAdmin}, hash)
+		_, err := insert(tx, api.OperatorToken{Name: adminName, Scope: api.ScopeAdmin}, hash)
 		return err
 	})
 	switch {
-	case errors.Is(err, errTokensExist):
+	case errors.Is(err, errTokensExist), o.store.IsUniqueViolation(err):
 		return "", nil
 	case err != nil:
 		return "", err
@@ -103,7 +129,7 @@ func (o *Operators) CreateFirstToken(ctx context.Context) (string, error) {
 // Operator identifies the token or user that authenticated a request.
 type Operator struct {
 	ID    string // token ID, or the ID of an OpenID Connect user
-	Name  string // empty for tokens from CreateAdminToken
+	Name  string
 	Scope api.Scope
 	Apps  []string // names of the apps that the token is limited to; nil for no limit
 

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -58,7 +57,7 @@ func insert(tx *store.Tx, t api.OperatorToken, hash string) (api.OperatorToken, 
 	if err != nil {
 		return t, fmt.Errorf("store operator token: %w", err)
 	}
-	message := cmp.Or(t.Name, "created on the server host") + ", with scope " + string(t.Scope)
+	message := t.Name + ", with scope " + string(t.Scope)
 	if t.Apps != nil {
 		message += ", limited to " + strings.Join(t.Apps, ", ")
 	}
@@ -143,7 +142,7 @@ func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenReque
 		}
 		switch err := find(req.Token); {
 		case errors.Is(err, sql.ErrNoRows):
-			return api.Errorf(api.NotFound, "operator token not found")
+			return api.Errorf(api.NotFound, "operator token not found; see `beckon operator list`")
 		case err != nil:
 			return fmt.Errorf("find operator token: %w", err)
 		case t.State == api.OperatorTokenRevoked:

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"net/http"
 	"reflect"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -122,6 +124,37 @@ func TestLastAdminTokenCannotBeRevoked(t *testing.T) {
 		}
 		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "temporary"}); err != nil {
 			t.Errorf("Revoke(temporary) = %v, want nil", err)
+		}
+	})
+}
+
+func TestAdminTokensGetUnusedNames(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		o := auth.NewOperators(f.Store)
+		create := func(create func(context.Context) (string, error)) string {
+			token, err := create(t.Context())
+			if err != nil {
+				t.Error(err)
+				return ""
+			}
+			operator, err := o.AuthenticateToken(t.Context(), token)
+			if err != nil {
+				t.Error(err)
+			}
+			return operator.Name
+		}
+		names := []string{create(o.CreateFirstToken), create(o.CreateAdminToken), "", ""}
+		if _, err := o.Revoke(t.Context(), api.RevokeOperatorTokenRequest{Token: "admin"}); err != nil {
+			t.Fatal(err)
+		}
+		var wg sync.WaitGroup
+		for i := 2; i < len(names); i++ {
+			wg.Go(func() { names[i] = create(o.CreateAdminToken) })
+		}
+		wg.Wait()
+		slices.Sort(names[2:])
+		if want := []string{"admin", "admin-2", "admin-3", "admin-4"}; !slices.Equal(names, want) {
+			t.Errorf("token names = %q, want %q", names, want)
 		}
 	})
 }
