@@ -139,8 +139,12 @@ func formatChanges(changes []api.Change) (lines []string) {
 		case "remove":
 			line, value = "- "+c.Path, c.Old
 		}
-		if !c.Redacted && c.Old+c.New != "" && value != "{}" {
+		switch {
+		case c.Redacted || value == "{}":
+		case c.Old+c.New != "":
 			line += reasonSuffix(shortenDigest(value))
+		case c.Op == "change": // only uploads change without a value
+			line += ": contents changed"
 		}
 		lines = append(lines, line)
 	}

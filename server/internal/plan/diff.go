@@ -36,7 +36,7 @@ func (s Snapshot) Image(service string) string {
 
 // Diff returns the changes between two snapshots, sorted by path. Unless
 // showValues is set, it omits every value that [api.AppSpec.Redact] removes. It
-// always omits the content of configs and secrets.
+// always omits the content of configs and secrets, and the IDs of uploads.
 func Diff(from, to Snapshot, showValues bool) []api.Change {
 	// An image that has yet to be built or mirrored cannot be compared.
 	from.Digests = maps.Clone(from.Digests)
@@ -59,7 +59,7 @@ func Diff(from, to Snapshot, showValues bool) []api.Change {
 		case old.value == next.value:
 			continue
 		}
-		if !change.Redacted {
+		if !change.Redacted && !old.upload && !next.upload {
 			change.Old, change.New = old.value, next.value
 		}
 		changes = append(changes, change)
@@ -70,6 +70,7 @@ func Diff(from, to Snapshot, showValues bool) []api.Change {
 type field struct {
 	value  string
 	hidden bool
+	upload bool // the value is a file ID, which means nothing to a reader
 }
 
 // fields returns the settings of a snapshot by path.
@@ -78,7 +79,20 @@ func (s Snapshot) fields(showValues bool) map[string]field {
 	fields := map[string]field{}
 	for path, value := range flattenSpec(s.Spec) {
 		content := strings.HasPrefix(path, "secret_files.") || strings.HasPrefix(path, "configs.")
-		fields[path] = field{value, content || !showValues && public[path] != value}
+		fields[path] = field{value: value, hidden: content || !showValues && public[path] != value}
+	}
+	renameUpload := func(path, idField string) {
+		if id, ok := fields[path+idField]; ok {
+			delete(fields, path+idField)
+			fields[path] = field{value: id.value, upload: true}
+		}
+	}
+	for key := range s.Spec.Files {
+		renameUpload("files."+key, ".archive.file_id")
+	}
+	for name := range s.Spec.Services {
+		renameUpload("services."+name+".archive", ".file_id")
+		renameUpload("services."+name+".build.context", ".file_id")
 	}
 	for name := range s.Digests {
 		fields["services."+name+".image"] = field{value: s.Image(name)}

@@ -138,6 +138,31 @@ func TestDiff(t *testing.T) {
 	}
 }
 
+func TestDiffOmitsFileIDs(t *testing.T) {
+	snapshot := func(id string) Snapshot {
+		return Snapshot{Spec: api.AppSpec{
+			Services: map[string]api.Service{
+				"built":     {Build: &api.BuildSpec{Context: &api.Archive{FileID: id}}},
+				"process":   {Archive: &api.Archive{FileID: id}},
+				"unchanged": {Archive: &api.Archive{FileID: "file_0"}},
+			},
+			Files: map[string]api.FileSource{"site": {Archive: &api.Archive{FileID: id}}, "data": {}},
+		}}
+	}
+	next := snapshot("file_2")
+	next.Spec.Files["data"], next.Spec.Files["extra"] = next.Spec.Files["site"], next.Spec.Files["site"]
+	want := []api.Change{
+		{Path: "files.data", Op: "change"},
+		{Path: "files.extra", Op: "add"},
+		{Path: "files.site", Op: "change"},
+		{Path: "services.built.build.context", Op: "change"},
+		{Path: "services.process.archive", Op: "change"},
+	}
+	if got := Diff(snapshot("file_1"), next, true); !slices.Equal(got, want) {
+		t.Errorf("Diff() = %+v, want %+v", got, want)
+	}
+}
+
 func TestChangedBuildSecretWarning(t *testing.T) {
 	snapshot := func(value string) Snapshot {
 		build := &api.BuildSpec{BuildSettings: api.BuildSettings{Secrets: map[string]string{"id": "token"}}}
