@@ -272,3 +272,13 @@ func TestVolumes(t *testing.T) {
 		f.remove(true).wantError(t, api.NotFound, "")
 	})
 }
+
+func TestMalformedImageIsRejectedBeforeRollout(t *testing.T) {
+	eachDB(t, func(t *testing.T, f *fixture) {
+		def := appWithImage("example/shop:")
+		const want = `image: invalid image reference "example/shop:"`
+		f.put(def).wantError(t, api.Invalid, want)
+		f.plan(def).wantError(t, api.Invalid, want)
+		f.deploy(def).wantError(t, api.Invalid, want)
+	})
+}

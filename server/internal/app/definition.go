@@ -14,6 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/compose"
 	"github.com/beckon-fleet/beckon/server/internal/file"
+	"github.com/beckon-fleet/beckon/server/internal/image"
 	"github.com/beckon-fleet/beckon/server/internal/plan"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
@@ -74,6 +75,9 @@ func (def *definition) normalize(name string) error {
 		return nil
 	}
 	if err := def.Spec.Validate(); err != nil {
+		return err
+	}
+	if err := image.CheckReferences(*def.Spec); err != nil {
 		return err
 	}
 	// A small document can expand to a spec so large that storing it would block
@@ -211,7 +215,7 @@ func (d *draft) setSource(tx *store.Tx, def definition, stored *api.ComposeSourc
 		if d.Spec.Source != nil && !sameSource(d.Spec.Source, stored) {
 			d.Spec.Source = nil
 			d.warnings = append(d.warnings,
-				"source is ignored; to deploy from a repository, use `beckon deploy --git`")
+				"source is ignored; to deploy from a repository, use `beckon deploy APP --git URL`")
 		}
 		return nil
 	case !def.Reload:

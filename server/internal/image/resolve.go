@@ -49,6 +49,22 @@ func (s *Service) Resolve(ctx context.Context, spec api.AppSpec) (digests map[st
 	return digests, warnings
 }
 
+// CheckReferences returns [api.Invalid] if a service names an image that no node
+// could pull because the reference is malformed.
+func CheckReferences(spec api.AppSpec) error {
+	for _, name := range spec.ServiceNames() {
+		service := spec.Services[name]
+		if service.Image == "" || service.Build != nil {
+			continue
+		}
+		if _, err := reference.ParseDockerRef(service.Image); err != nil {
+			return api.Errorf(api.Invalid,
+				"services.%s.image: invalid image reference %q (example: registry/name:tag)", name, service.Image)
+		}
+	}
+	return nil
+}
+
 // Lookups returns the number of tag lookups that have succeeded and failed.
 func (s *Service) Lookups() (resolved, failed int64) { return s.resolved.Load(), s.failed.Load() }
 
