@@ -91,6 +91,7 @@ func TestLinksBecomeAliasesAndDependencies(t *testing.T) {
 func TestErrorsNameComposeKeys(t *testing.T) {
 	for keys, want := range map[string]string{
 		`mem_limit: 1k`:                          "services.web.mem_limit: must be at least",
+		`x-beckon: {ready_timeout: 2h}`:          "x-beckon.ready_timeout: must be 0 to 3600 seconds",
 		`cpus: NaN`:                              "NaN",
 		`container_name: "ab cd"`:                "services.web.container_name:",
 		`stop_grace_period: 9h`:                  "services.web.stop_grace_period:",

@@ -24,6 +24,9 @@ func (c *converter) validate(p *Project) {
 	if err := spec.Validate(); err != nil {
 		detail := api.AsError(err).Detail
 		field, _, _ := strings.Cut(detail, ": ")
+		if endsWithRange.MatchString(detail) { // the Compose key lacks the field's unit suffix
+			detail += timeUnits[unitSuffix.FindString(field)]
+		}
 		c.problems = append(c.problems, composeKey(spec, field)+detail[len(field):])
 	}
 	if err := p.Placement.Validate(); err != nil {
@@ -99,6 +102,9 @@ var (
 	// are "services.web.", "web", "mounts[0].source", "0" and ".source".
 	serviceField = regexp.MustCompile(`^(services\.([^.]+)\.)((?:mounts\[(\d+)\])?(.*))$`)
 	unitSuffix   = regexp.MustCompile(`_(s|ms|bytes)$`)
+
+	endsWithRange = regexp.MustCompile(`\d+ to \d+$`)
+	timeUnits     = map[string]string{"_s": " seconds", "_ms": " milliseconds"}
 )
 
 // composeKey translates the path of a spec field to a Compose key.
