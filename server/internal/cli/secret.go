@@ -47,7 +47,6 @@ database. Apps receive them as environment variables.`,
 			},
 			{
 				Name:      "remove",
-				Aliases:   []string{"delete"},
 				Usage:     "Remove a secret set",
 				ArgsUsage: "NAME",
 				Flags: []urfave.Flag{&urfave.BoolFlag{
@@ -143,20 +142,33 @@ func setSecret(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	return inv.print(res, func() error {
-		s := res.Value.Secret
-		err := inv.printf("secret set %s saved as version %d for %s", s.Name, s.Version,
-			cmp.Or(strings.Join(describeSelector(s), " and "), "apps only"))
-		if err != nil {
-			return err
+	return inv.print(res, func() error { return inv.printSavedSecret(res.Value, len(req.Values)+len(req.Unset) > 0) })
+}
+
+// printSavedSecret prints who can use a set after a change, and what the change
+// means for the apps that use it.
+func (inv *invocation) printSavedSecret(s api.SetSecretResponse, valuesChanged bool) error {
+	apps := "all apps"
+	if len(s.AllowedApps) > 0 {
+		apps = "app " + strings.Join(s.AllowedApps, ", ")
+	}
+	recipients := append([]string{apps}, describeSelector(s.Secret)...)
+	err := inv.printf("secret set %s saved as version %d for %s", s.Name, s.Version, strings.Join(recipients, " and "))
+	var allowed []string
+	for _, app := range s.Apps {
+		if len(s.AllowedApps) == 0 || slices.Contains(s.AllowedApps, app) {
+			allowed = append(allowed, app)
+		} else {
+			inv.warn(fmt.Sprintf("app %s uses the set but is not allowed to, so its deploys will fail", app))
 		}
-		if apps := res.Value.Apps; len(apps) > 0 {
-			inv.infof("deploy these apps again to give them changed values: %s", strings.Join(apps, ", "))
-			return nil
-		}
+	}
+	switch {
+	case valuesChanged && len(allowed) > 0:
+		inv.infof("deploy these apps again to give them changed values: %s", strings.Join(allowed, ", "))
+	case valuesChanged && len(s.Apps) == 0:
 		inv.infof("to use it in an app, add `x-beckon: {secrets: [%s]}` to a service and deploy", s.Name)
-		return nil
-	})
+	}
+	return err
 }
 
 // secretValues reads the values from the arguments and --base64. Its errors

@@ -45,22 +45,25 @@ func TestSecretSet(t *testing.T) {
 		{
 			"secret set db PASSWORD=@" + password + " CERT=@" + pem +
 				" USER=shop=1 --node web-1 --label zone=a --as-user postgres",
-			"secret set db saved as version 3 for node web-1 and nodes with zone=a\n",
+			"secret set db saved as version 3 for all apps and node web-1 and nodes with zone=a\n",
 			`{"values":{"CERT":"-----A\n-----B\n","PASSWORD":"hunter2","USER":"shop=1"},` +
 				`"node_selector":{"nodes":["web-1"],"labels":{"zone":"a"}},"as_user":"postgres"}`,
 		},
 		{
 			"secret set db --base64 BLOB=@" + binary + " --unset USER",
-			"secret set db saved as version 3 for node web-1 and nodes with zone=a\n",
+			"secret set db saved as version 3 for all apps and node web-1 and nodes with zone=a\n",
 			`{"values":{"BLOB":"AP8="},"unset":["USER"]}`,
 		},
-		{"secret set db --apps-only", "secret set db saved as version 3 for apps only\n", `{"node_selector":{}}`},
-		{"secret set db --allow-app a", "secret set db saved as version 3 for apps only\n", `{"allowed_apps":["a"]}`},
-		{"secret set db --allow-all-apps", "secret set db saved as version 3 for apps only\n", `{"allowed_apps":[]}`},
+		{"secret set db --apps-only", "secret set db saved as version 3 for all apps\n", `{"node_selector":{}}`},
+		{"secret set db --allow-app a", "secret set db saved as version 3 for all apps\n", `{"allowed_apps":["a"]}`},
+		{"secret set db --allow-all-apps", "secret set db saved as version 3 for all apps\n", `{"allowed_apps":[]}`},
 	} {
 		code, out, errOut := f.run(c.line)
-		checkOutput(t, c.line, code, out, errOut, 0, c.out,
-			"to use it in an app, add `x-beckon: {secrets: [db]}` to a service and deploy\n")
+		var hint string
+		if strings.Contains(c.body, `"values"`) {
+			hint = "to use it in an app, add `x-beckon: {secrets: [db]}` to a service and deploy\n"
+		}
+		checkOutput(t, c.line, code, out, errOut, 0, c.out, hint)
 		if last, want := f.requests[len(f.requests)-1], "POST /api/v1/secrets/db "+c.body; last != want {
 			t.Errorf("%s: sent %s, want %s", c.line, last, want)
 		}
@@ -136,8 +139,8 @@ func TestSecrets(t *testing.T) {
 		"1h ago  web-2  www       sh       denied"), "")
 	code, out, errOut = f.run("secret remove db")
 	checkOutput(t, "secret remove", code, out, errOut, 5, "", "beckon: the secret set db is used by shop\n")
-	code, out, errOut = f.run("secret delete db --force")
-	checkOutput(t, "secret delete --force", code, out, errOut, 0,
+	code, out, errOut = f.run("secret remove db --force")
+	checkOutput(t, "secret remove --force", code, out, errOut, 0,
 		"secret set db removed; online nodes delete it immediately\n", "")
 	if last, want := f.requests[len(f.requests)-1], "DELETE /api/v1/secrets/db?force=true"; last != want {
 		t.Errorf("sent %s, want %s", last, want)
@@ -146,4 +149,18 @@ func TestSecrets(t *testing.T) {
 	checkOutput(t, "secret rekey", code, out, errOut, 0, "re-encrypted all secrets with key k2\n",
 		"With PostgreSQL and --storage, the secret key file is unchanged. "+
 			"Otherwise back it up now, because older copies may no longer decrypt the database.\n")
+}
+
+func TestSecretSetReportsEffectOnApps(t *testing.T) {
+	f := newFakeServer(t)
+	limited := api.Secret{Name: "db", Version: 3, AllowedApps: []string{"shop"}}
+	stub(f, api.SetSecret, api.SetSecretResponse{Secret: limited, Apps: []string{"blog", "shop"}})
+	const warning = "warning: app blog uses the set but is not allowed to, so its deploys will fail"
+	for line, want := range map[string]string{
+		"secret set db --allow-app shop": lines(warning),
+		"secret set db --unset USER":     lines(warning, "deploy these apps again to give them changed values: shop"),
+	} {
+		code, out, errOut := f.run(line)
+		checkOutput(t, line, code, out, errOut, 0, "secret set db saved as version 3 for app shop\n", want)
+	}
 }
