@@ -72,6 +72,15 @@ func runDiagnostics(ctx context.Context, inv *invocation, node string) error {
 	if err != nil {
 		return err
 	}
+	hint := fmt.Sprintf("see the previous report with: beckon node doctor %s --last", node)
+	current, err := call(ctx, inv, api.GetNode, api.NodeRequest{Node: node})
+	if err != nil {
+		return err
+	}
+	if current.Value.Presence == api.Offline {
+		return cmdline.WithHint(cmdline.Failedf("node %s is offline", node),
+			"run `beckon-agent doctor` on the node, or "+hint)
+	}
 	payload, err := json.Marshal(api.DiagnosticsPayload{StreamDurationS: int(duration.Seconds())})
 	if err != nil {
 		return err
@@ -87,7 +96,6 @@ func runDiagnostics(ctx context.Context, inv *invocation, node string) error {
 		return err
 	}
 	commands := []withRawJSON[api.CommandStatus]{sent}
-	hint := fmt.Sprintf("see the previous report with: beckon node doctor %s --last", node)
 	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)
 	}

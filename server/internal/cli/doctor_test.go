@@ -22,3 +22,11 @@ func TestNodeDoctorFailsOnTruncatedResult(t *testing.T) {
 		t.Errorf("exit %d, stdout %q, stderr %q, want a failure containing %q", code, out, errOut, want)
 	}
 }
+
+func TestNodeDoctorDoesNotWaitForOfflineNode(t *testing.T) {
+	f := newFakeServer(t)
+	stub(f, api.GetNode, api.Node{Name: "web-1", Presence: api.Offline})
+	code, out, errOut := f.run("node doctor web-1")
+	checkOutput(t, "node doctor", code, out, errOut, 1, "", lines("beckon: node web-1 is offline",
+		"hint: run `beckon-agent doctor` on the node, or see the previous report with: beckon node doctor web-1 --last"))
+}
