@@ -87,7 +87,7 @@ func baseRevisionForEnvChange(
 func editEnv(appName string, spec api.AppSpec, req api.UpdateAppEnvRequest) error {
 	names := spec.ServiceNames()
 	if req.Service == "" && len(names) > 1 {
-		return api.Errorf(api.Invalid, "app %s has several services; specify one of %s",
+		return api.Errorf(api.Invalid, "app %s has several services; specify one of %s (in the CLI, with --service)",
 			appName, strings.Join(names, ", "))
 	}
 	name := cmp.Or(req.Service, names[0])

@@ -32,7 +32,7 @@ func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placeme
 		return requested, err
 	case len(nodes) == 0:
 		return requested, api.Errorf(api.NoNodeMatches,
-			"there are no active machines; join one first (Kubernetes clusters do not run apps)")
+			"there are no active machines; join and approve one first (Kubernetes clusters do not run apps)")
 	case len(nodes) > 1:
 		return requested, api.Errorf(api.Invalid,
 			"there are %d active nodes; specify a node or labels (in the CLI, --node or --label)", len(nodes))

@@ -83,7 +83,7 @@ func grant(ctx context.Context, inv *invocation) error {
 	if req.Labels, err = inv.keyValues("label"); err != nil {
 		return err
 	}
-	if req.ExpiresInS, err = inv.secondsFlag("expires"); err != nil {
+	if req.ExpiresInS, err = inv.expiresFlag(api.MaxGrantTTL); err != nil {
 		return err
 	}
 	if req.IsEmpty() {

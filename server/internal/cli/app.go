@@ -194,7 +194,7 @@ func serviceSource(s api.Service) string {
 	case s.Build != nil && s.Build.Git != nil:
 		return "build " + s.Build.Git.String()
 	case s.Build != nil && s.Build.Context != nil:
-		return "build " + s.Build.Context.FileID
+		return "built from source"
 	}
 	return shortenDigest(s.Image)
 }

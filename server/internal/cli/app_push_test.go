@@ -354,11 +354,12 @@ func TestRollbackAndHistory(t *testing.T) {
 		Number: 4, RestoredRevision: 3, CreatedBy: "ci", CreatedAt: *ago(time.Minute),
 		Images:      map[string]string{"web": "web:4@sha256:" + strings.Repeat("ab", 32), "db": "redis"},
 		Deployments: map[string]int{"failed": 1, "running": 1},
-	}}}, api.Page[api.Revision]{})
+	}, {Number: 3, CreatedAt: *ago(time.Minute), BuildID: "bld_1"}}}, api.Page[api.Revision]{})
 	code, out, errOut = f.run("app history web")
 	checkOutput(t, "history", code, out, errOut, 0, lines(
-		"REVISION           DEPLOYMENTS          DEPLOYED  BY  IMAGES",
-		"4 (rollback to 3)  1 failed, 1 running  1m ago    ci  redis, web:4@sha256:abababababab",
+		"REVISION           DEPLOYMENTS          DEPLOYED  BY  IMAGES                            BUILD  COMMIT",
+		"4 (rollback to 3)  1 failed, 1 running  1m ago    ci  redis, web:4@sha256:abababababab  -      -",
+		"3                  none                 1m ago    -   -                                 bld_1  -",
 	), "")
 	code, out, errOut = f.run("app history web")
 	checkOutput(t, "no history", code, out, errOut, 0,

@@ -83,7 +83,7 @@ func sendBatch(ctx context.Context, inv *invocation, payload json.RawMessage, li
 	if err != nil {
 		return err
 	}
-	expires, err := inv.secondsFlag("expires")
+	expires, err := inv.expiresFlag(api.MaxCommandTTL)
 	if err != nil {
 		return err
 	}

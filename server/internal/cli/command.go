@@ -181,7 +181,7 @@ func sendCommand(ctx context.Context, inv *invocation) error {
 	if inv.IsSet("label") {
 		return sendBatch(ctx, inv, payload, limit)
 	}
-	expires, err := inv.secondsFlag("expires")
+	expires, err := inv.expiresFlag(api.MaxCommandTTL)
 	if err != nil {
 		return err
 	}
@@ -217,6 +217,9 @@ func (inv *invocation) runCommand(
 // payload returns the command payload from --payload, or builds one from --app.
 func (inv *invocation) payload(ctx context.Context) (json.RawMessage, error) {
 	kind := inv.String("kind")
+	if _, err := api.LookupKind(kind); err != nil {
+		return nil, cmdline.Usagef("unknown command kind %q (available: %s)", kind, kindNames())
+	}
 	if (kind == api.Diagnostics.Name() || kind == api.SyncRoutes.Name()) && !inv.IsSet("payload") && !inv.IsSet("app") {
 		return json.RawMessage("{}"), nil
 	}

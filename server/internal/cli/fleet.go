@@ -12,10 +12,12 @@ import (
 func fleetCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "fleet",
-		Usage: "Review drift and resume reconciliation after a server restore",
-		Description: `A restored database may be out of date, so the server changes nothing on its own until
-you run "beckon fleet resume". Review the pending changes first with
-"beckon fleet diff".`,
+		Usage: "Review pending changes to nodes, and resume them after a server restore",
+		Description: `The server keeps each app on the nodes that its placement selects. "beckon fleet diff"
+lists the changes that it has yet to make.
+
+A restored database may be out of date, so after a restore the server changes nothing
+on its own until you run "beckon fleet resume".`,
 		Subcommands: []*urfave.Command{
 			fleetDiffCommand(),
 			{

@@ -298,6 +298,16 @@ func (inv *invocation) durationFlag(flag string) (time.Duration, error) {
 	return d, nil
 }
 
+// expiresFlag returns --expires in seconds, or 0 if it is not set. The limit must
+// be a whole number of days.
+func (inv *invocation) expiresFlag(limit time.Duration) (int, error) {
+	seconds, err := inv.secondsFlag("expires")
+	if err == nil && seconds > int(limit/time.Second) {
+		err = cmdline.Usagef("--expires must be at most %dd", limit/(24*time.Hour))
+	}
+	return seconds, err
+}
+
 // secondsFlag is like durationFlag but requires and returns whole seconds.
 func (inv *invocation) secondsFlag(flag string) (int, error) {
 	d, err := inv.durationFlag(flag)

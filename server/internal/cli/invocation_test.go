@@ -184,3 +184,16 @@ func TestUnreachableServer(t *testing.T) {
 		t.Errorf("unexpected result: exit %d, %s%s", code, out, errOut)
 	}
 }
+
+func TestExpiresLimitIsReportedInDays(t *testing.T) {
+	f := newFakeServer(t)
+	for line, limit := range map[string]string{
+		"token create --expires 31d":                                "30d",
+		"operator create ci --scope read --expires 3651d":           "3650d",
+		"command send --node a --kind diagnostics --expires 721h":   "30d",
+		"command send --label a=b --kind diagnostics --expires 31d": "30d",
+	} {
+		code, out, errOut := f.run(line)
+		checkOutput(t, line, code, out, errOut, 2, "", "beckon: --expires must be at most "+limit+"\n")
+	}
+}

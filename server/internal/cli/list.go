@@ -155,6 +155,9 @@ func (l list[Req, T]) printTable(inv *invocation, page api.Page[withRawJSON[T]])
 		row := l.row(inv, item.Value)
 		rows, columns = append(rows, row), max(columns, len(row))
 	}
+	for i, row := range rows { // fill in the optional columns that other rows have
+		rows[i] = append(row, make([]string, columns-len(row))...)
+	}
 	header := strings.Split(l.header, " | ")
 	if err := inv.printTable(strings.Join(header[:min(columns, len(header))], " | "), rows); err != nil {
 		return err

@@ -145,7 +145,7 @@ func (inv *invocation) readSecret(kind, prompt string) (string, error) {
 	secret, err := terminal.ReadSecret(inv.App.Reader, inv.App.ErrWriter, prompt)
 	switch {
 	case errors.Is(err, terminal.ErrNoTerminal):
-		return "", cmdline.Usagef("cannot prompt for a %s without a terminal; use --%[1]s-stdin", kind)
+		return "", cmdline.Usagef("cannot prompt without a terminal; use --%s-stdin", kind)
 	case errors.Is(err, io.EOF):
 		return "", cmdline.Failedf("canceled")
 	}

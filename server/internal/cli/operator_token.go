@@ -78,7 +78,7 @@ func createOperator(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	expires, err := inv.secondsFlag("expires")
+	expires, err := inv.expiresFlag(api.MaxOperatorTokenTTL)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-const hostAccessHeading = "Host access (requires an admin token and nodes at privilege tier 3)"
+const hostAccessHeading = "Host access (requires an admin token and nodes at tier 3)"
 
 func dryRunFlag() urfave.Flag {
 	return &urfave.BoolFlag{Name: "dry-run", Usage: "Print the plan without changing the app"}

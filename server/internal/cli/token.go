@@ -121,7 +121,7 @@ func createToken(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	expires, err := inv.secondsFlag("expires")
+	expires, err := inv.expiresFlag(api.MaxJoinTokenTTL)
 	if err != nil {
 		return err
 	}

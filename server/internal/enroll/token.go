@@ -249,7 +249,7 @@ func (s *Service) RevokeToken(ctx context.Context, req api.RevokeJoinTokenReques
 		t, err = scanToken(tx.Now)(tx.QueryRow(selectTokens+`WHERE t.id = $1`, req.ID))
 		switch {
 		case errors.Is(err, sql.ErrNoRows):
-			return api.Errorf(api.NotFound, "join token %q not found", req.ID)
+			return api.Errorf(api.NotFound, "join token %q not found; see `beckon token list`", req.ID)
 		case err != nil:
 			return fmt.Errorf("read join token: %w", err)
 		case t.State == api.TokenStateUsed:

@@ -35,7 +35,7 @@ func Unschedulable(app App, decisions []Decision) error {
 			"no active machine has all of the labels %s (Kubernetes clusters do not run apps)", p.Labels)
 	}
 	return api.Errorf(api.NoNodeMatches,
-		"there are no active machines; join one first (Kubernetes clusters do not run apps)")
+		"there are no active machines; join and approve one first (Kubernetes clusters do not run apps)")
 }
 
 // Summarize formats node names by reason as text of bounded length.

@@ -186,7 +186,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (dele
 		}
 		if len(consumers) > 0 && !req.Force {
 			return api.Errorf(api.SecretInUse, "secret set %s is used by %s; "+
-				"remove it from those apps, or force the deletion (their deploys will then fail)",
+				"remove it from those apps, or use --force (their deploys will then fail)",
 				item.name, strings.Join(slices.Sorted(maps.Keys(consumers)), ", "))
 		}
 		if deleted, err = item.toAPI(tx); err != nil {

@@ -164,7 +164,7 @@ func (s *Service) save(tx *store.Tx, req api.PutWebhookRequest) error {
 	}
 	if len(gitSources(spec)) == 0 {
 		return api.Errorf(api.InvalidState,
-			"app %s has no git source; deploy it with `beckon deploy --git URL` or `--build URL` first", name)
+			"app %s has no git source; deploy it with `beckon deploy %[1]s --git URL` or `--build URL` first", name)
 	}
 	if req.AllowHostAccess {
 		if approvedSource, err = s.sourceFingerprint(tx, spec); err != nil {
