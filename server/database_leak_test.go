@@ -8,6 +8,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -104,10 +105,12 @@ func hashOf(text string) string {
 func TestResponsesDoNotEchoSecrets(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
-	const canary = "canary-7731"
+	// None of these can occur by chance in an ID or a timestamp.
+	const canary, number, escape = "canary", "7731904462518", "u7731"
+	secrets := regexp.MustCompile(canary + "|" + number + "|" + escape)
 	wantNoSecret := func(what string, r response, status int) {
 		t.Helper()
-		if r.StatusCode != status || bytes.Contains(r.body, []byte(canary)) || bytes.Contains(r.body, []byte("7731")) {
+		if r.StatusCode != status || secrets.Match(r.body) {
 			t.Errorf("%s: got %d %s, want %d without the secret", what, r.StatusCode, r.body, status)
 		}
 	}
@@ -115,13 +118,13 @@ func TestResponsesDoNotEchoSecrets(t *testing.T) {
 	wantNoSecret("replayed", s.sendWithKey("k", "POST", "/api/v1/secrets/db", `{"values": {"A": "`+canary+`"}}`), 201)
 	for what, body := range map[string]string{
 		"a NUL":             `{"values": {"A": "\u0000` + canary + `"}}`,
-		"a number":          `{"values": {"A": 7731}}`,
+		"a number":          `{"values": {"A": ` + number + `}}`,
 		"a list":            `{"values": {"A": ["` + canary + `"]}}`,
 		"a truncated body":  `{"values": {"A": "` + canary,
 		"text":              canary,
 		"trailing data":     `{"values": {"A": "1"}} "` + canary + `"`,
 		"an invalid name":   `{"values": {"A B": "` + canary + `"}}`,
-		"an invalid escape": `{"values": {"A": "\ud800\u7731"}}`,
+		"an invalid escape": `{"values": {"A": "\ud800\` + escape + `"}}`,
 		"too long":          `{"values": {"A": "` + canary + strings.Repeat("x", api.MaxSecretValueBytes) + `"}}`,
 	} {
 		wantNoSecret(what, s.asAdmin("POST", "/api/v1/secrets/db", body), 400)
