@@ -173,7 +173,8 @@ handle_error() {
 	if [[ $error_action == give_up ]]; then
 		return 1
 	fi
-	# A user is waiting for a join or leave, so report long-lasting errors.
+	# A user is waiting for a join or leave, so fail on errors that would take a
+	# long time to clear.
 	if ! $joined && [[ $error_action =~ retry_slowly|stop || $error_code == *revoked* ]]; then
 		return 1
 	fi

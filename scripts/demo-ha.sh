@@ -4,7 +4,7 @@
 
 declare -A server_pid agent_addr operator_addr # by server name, or "haproxy"
 
-# start_servers replaces start_server.
+# start_servers is the high-availability counterpart of start_server in demo.sh.
 start_servers() {
 	local name
 	agent_addr[haproxy]=127.0.0.1:$(free_port 8443)

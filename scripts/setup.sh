@@ -233,8 +233,8 @@ need_systemd_image() {
 	mv "$image.$$" "$image"
 }
 
-# need_machine_docker provides a Docker Engine that runs in that image: the
-# installed one if it is Debian 12's, and otherwise an unpacked one.
+# need_machine_docker provides a Docker Engine that runs in the systemd image: the host's
+# engine on Debian 12, and otherwise one unpacked from Debian 12's packages.
 need_machine_docker() {
 	if grep -qs '^12[.]' /etc/debian_version && [[ -e /usr/sbin/dockerd ]]; then return; fi
 	with_libraries=1 need_unpacked docker20 bookworm docker.io containerd runc tini iptables

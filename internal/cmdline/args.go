@@ -56,8 +56,9 @@ func splitArgs(root command, args []string) (l commandLine, err error) {
 var commandNamePattern = regexp.MustCompile(`^[a-zA-Z]+$`)
 
 // argLooksLikeCommand reports whether the first argument of a hybrid command was
-// probably meant as a subcommand. That is so for a plain word that resembles one,
-// or that comes with none of the command's own flags.
+// probably meant as a subcommand. That is the case if the argument is a plain word
+// and either resembles a subcommand's name or is not accompanied by any of the
+// command's own flags.
 func (l *commandLine) argLooksLikeCommand() bool {
 	if len(l.args) == 0 || !commandNamePattern.MatchString(l.args[0]) {
 		return false
@@ -68,7 +69,8 @@ func (l *commandLine) argLooksLikeCommand() bool {
 	return slices.ContainsFunc(l.cmd.Subcommands, resembles) || !l.hasOwnFlag()
 }
 
-// hasOwnFlag reports whether any of the flags is not an inherited one.
+// hasOwnFlag reports whether the command line has a flag that the command itself
+// defines, as opposed to an inherited flag.
 func (l *commandLine) hasOwnFlag() bool {
 	return slices.ContainsFunc(l.flags, func(flag string) bool {
 		name, _, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")

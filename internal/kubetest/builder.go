@@ -2,9 +2,10 @@ package kubetest
 
 import "fmt"
 
-// Marker stands for a credential. The builders put it in every place where real
-// objects hold values that must not leave a cluster, such as annotations, environment
-// variables, arguments, parameters and status messages.
+// Marker is a fake credential that tests search for to detect leaks. The builders
+// put it in every place where real objects hold values that must not leave a
+// cluster, such as annotations, environment variables, arguments, parameters and
+// status messages.
 const Marker = "kubetest-confidential-7f3a9c"
 
 // Image is the image of the first container in every pod and pod template.
@@ -23,9 +24,9 @@ func newObject(kind, namespace, name string) Object {
 	return o
 }
 
-// applied returns an object with the given fields and with the metadata that it would
+// appliedObject returns an object with the given fields and with the metadata that it would
 // have after kubectl apply.
-func applied(kind, namespace, name string, fields Object) Object {
+func appliedObject(kind, namespace, name string, fields Object) Object {
 	o := newObject(kind, namespace, name).
 		Set("metadata.labels", Object{"app": name}).
 		Set("metadata.annotations", Object{"example.com/api-key": Marker})
@@ -76,7 +77,7 @@ func OneOfEach(namespace string) []Object {
 
 // Node returns a ready control plane node with 4 cores and 16 GiB of memory.
 func Node(name string) Object {
-	return applied("Node", "", name, Object{
+	return appliedObject("Node", "", name, Object{
 		"spec": Object{"podCIDR": "10.244.0.0/24"},
 		"status": Object{
 			"capacity":   Object{"cpu": "4", "memory": "16777216Ki", "pods": "110"},
@@ -94,7 +95,7 @@ func Node(name string) Object {
 
 // StorageClass returns a storage class that is not the default.
 func StorageClass(name string) Object {
-	return applied("StorageClass", "", name, Object{
+	return appliedObject("StorageClass", "", name, Object{
 		"provisioner": "csi.example.com", "reclaimPolicy": "Delete", "volumeBindingMode": "WaitForFirstConsumer",
 		"parameters": Object{"password": Marker},
 	})
@@ -102,12 +103,12 @@ func StorageClass(name string) Object {
 
 // IngressClass returns an ingress class that is not the default.
 func IngressClass(name string) Object {
-	return applied("IngressClass", "", name, Object{"spec": Object{"controller": "example.com/ingress"}})
+	return appliedObject("IngressClass", "", name, Object{"spec": Object{"controller": "example.com/ingress"}})
 }
 
 // Namespace returns an active namespace.
 func Namespace(name string) Object {
-	return applied("Namespace", "", name, Object{"status": Object{"phase": "Active"}})
+	return appliedObject("Namespace", "", name, Object{"status": Object{"phase": "Active"}})
 }
 
 func podSpec(restartPolicy string) Object {
@@ -142,7 +143,7 @@ func Pod(namespace, name string) Object {
 			"lastState": Object{"terminated": Object{"exitCode": 1, "reason": "Error", "message": Marker}},
 		}
 	}
-	return applied("Pod", namespace, name, Object{
+	return appliedObject("Pod", namespace, name, Object{
 		"spec": podSpec("Always").Set("nodeName", "node-1"),
 		"status": Object{
 			"phase": "Running", "podIP": "10.244.0.5", "hostIP": "10.0.0.11", "startTime": timestamp,
@@ -165,7 +166,7 @@ func podTemplate(kind, name, restartPolicy string) Object {
 func workload(kind, namespace, name string, spec, status Object) Object {
 	template := podTemplate(kind, name, "Always")
 	spec.Set("template", template).Set("selector.matchLabels", template.Get("metadata.labels"))
-	return applied(kind, namespace, name, Object{"spec": spec, "status": status})
+	return appliedObject(kind, namespace, name, Object{"spec": spec, "status": status})
 }
 
 // Deployment returns a deployment with 2 of 3 replicas ready.
@@ -186,7 +187,7 @@ func DaemonSet(namespace, name string) Object {
 
 // Job returns a running job with 2 of 3 completions.
 func Job(namespace, name string) Object {
-	return applied("Job", namespace, name, Object{
+	return appliedObject("Job", namespace, name, Object{
 		"spec":   Object{"completions": 3, "template": podTemplate("Job", name, "Never")},
 		"status": Object{"active": 1, "succeeded": 2, "startTime": timestamp},
 	})
@@ -194,14 +195,14 @@ func Job(namespace, name string) Object {
 
 // CronJob returns a cron job with the schedule "0 3 * * *".
 func CronJob(namespace, name string) Object {
-	return applied("CronJob", namespace, name, Object{
+	return appliedObject("CronJob", namespace, name, Object{
 		"spec": Object{"schedule": "0 3 * * *"}.Set("jobTemplate.spec.template", podTemplate("CronJob", name, "Never")),
 	})
 }
 
 // Service returns a service of type ClusterIP on port 80.
 func Service(namespace, name string) Object {
-	return applied("Service", namespace, name, Object{"spec": Object{
+	return appliedObject("Service", namespace, name, Object{"spec": Object{
 		"type": "ClusterIP", "clusterIP": "10.96.0.20", "selector": Object{"app": name},
 		"ports": []Object{{"port": 80, "targetPort": 8080, "protocol": "TCP"}},
 	}})
@@ -210,7 +211,7 @@ func Service(namespace, name string) Object {
 // Ingress returns an ingress with TLS for the host NAME.example.com.
 func Ingress(namespace, name string) Object {
 	host := name + ".example.com"
-	return applied("Ingress", namespace, name, Object{
+	return appliedObject("Ingress", namespace, name, Object{
 		"spec": Object{
 			"ingressClassName": name,
 			"tls":              []Object{{"hosts": []string{host}, "secretName": name + "-tls"}},
@@ -226,7 +227,7 @@ func Ingress(namespace, name string) Object {
 // VolumeClaim returns a bound persistent volume claim of 10 GiB.
 func VolumeClaim(namespace, name string) Object {
 	modes, size := []string{"ReadWriteOnce"}, Object{"storage": "10Gi"}
-	return applied("PersistentVolumeClaim", namespace, name, Object{
+	return appliedObject("PersistentVolumeClaim", namespace, name, Object{
 		"spec":   Object{"storageClassName": name, "accessModes": modes, "resources": Object{"requests": size}},
 		"status": Object{"phase": "Bound", "accessModes": modes, "capacity": size},
 	})
@@ -239,5 +240,5 @@ func Secret(namespace, name string) Object {
 
 // ConfigMap returns a ConfigMap that contains [Marker].
 func ConfigMap(namespace, name string) Object {
-	return applied("ConfigMap", namespace, name, Object{"data": Object{"password": Marker}})
+	return appliedObject("ConfigMap", namespace, name, Object{"data": Object{"password": Marker}})
 }

@@ -1,7 +1,7 @@
 // Package kubetest implements a Kubernetes API server for tests.
 //
 // The server stores the kinds in [api.KubeKinds], Secrets, ConfigMaps, service
-// accounts and RBAC objects, and enforces the latter. It follows kube-apiserver in
+// accounts and RBAC objects, and enforces RBAC. It follows kube-apiserver in
 // paging, resource versions, watches and errors. It is complete enough for Helm to
 // install and upgrade a chart, but it has no defaulting, admission or controllers,
 // and it validates only Secrets.
@@ -69,7 +69,7 @@ func NewInMemory(t testing.TB) *Server {
 	s := newServer(t)
 	transport := s.http.Client().Transport.(*http.Transport)
 	// To reuse the connection of a stopped watch, net/http would wait for a mutex and
-	// a timer at once, which stops the clock of a bubble.
+	// a timer at once, which keeps synctest's fake clock from advancing.
 	transport.DisableKeepAlives = true
 	dial := transport.DialContext
 	transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {

@@ -42,7 +42,7 @@ func TestRBAC(t *testing.T) {
 			Set("roleRef", Object{"kind": "Role", "name": "secret"}).
 			Set("subjects", []Object{{"kind": "ServiceAccount", "name": "agent"}}),
 	)
-	agent, namesake := s.ServiceAccount("default", "agent"), s.ServiceAccount("kube-system", "agent")
+	agent, otherNamespace := s.ServiceAccount("default", "agent"), s.ServiceAccount("kube-system", "agent")
 	agent.Grant(ReadRules(1)...)
 	expired := s.ServiceAccount("default", "agent")
 	expired.ExpireToken()
@@ -67,9 +67,9 @@ func TestRBAC(t *testing.T) {
 		{agent, "GET", "/apis/storage.k8s.io/v1/storageclasses", 200},
 		{agent, "GET", "/apis/apps/v1/storageclasses", 403},
 		{agent, "GET", "/api/v1/pods?watch=true", 403},
-		{namesake, "GET", secrets + "/own", 403},
-		{namesake, "GET", "/api/v1/nodes", 403},
-		{namesake, "GET", "/version", 200},
+		{otherNamespace, "GET", secrets + "/own", 403},
+		{otherNamespace, "GET", "/api/v1/nodes", 403},
+		{otherNamespace, "GET", "/version", 200},
 		{expired, "GET", "/version", 401},
 	} {
 		client, err := rest.HTTPClientFor(tt.account.Config())

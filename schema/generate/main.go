@@ -12,7 +12,7 @@ import (
 )
 
 func main() {
-	messages := flag.Bool("messages", false, "instead, print the document of commands and signed documents")
+	messages := flag.Bool("messages", false, "print an OpenAPI document of the commands and signed documents instead")
 	flag.Parse()
 	run := generate
 	if *messages {

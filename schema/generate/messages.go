@@ -17,9 +17,9 @@ var envelopeTags = []seal.Tag{
 	seal.TagAuditHead, seal.TagAccess, seal.TagRoutes, seal.TagPeers, seal.TagUpgrade,
 }
 
-// messagesDocument returns an OpenAPI document for scripts/baseline.sh. The tool
-// that finds breaking changes sees only what an operation refers to, so this
-// document has a fictitious operation for each of the other parts of the protocol.
+// messagesDocument returns an OpenAPI document for scripts/baseline.sh. oasdiff
+// checks only the schemas that an operation refers to, so this document has a
+// fictitious operation for each part of the protocol that no endpoint describes.
 func messagesDocument(root string) ([]byte, error) {
 	source, err := readSource(filepath.Join(root, "api"))
 	if err != nil {

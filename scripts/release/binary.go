@@ -18,8 +18,8 @@ var buildEnv = []string{
 	"GOAMD64=v1", "GOARM64=v8.0", "GOARM=" + armVersion,
 }
 
-// binary returns the path of a binary in the output directory or, if it is
-// released only as an image, in the temporary one.
+// binary returns the path of a binary in the output directory or, if the binary is
+// released only as an image, in the temporary directory.
 func (r release) binary(name, platform string) string {
 	dir := r.out
 	if name == kubeAgent {

@@ -23,8 +23,8 @@ var summaries = map[string]string{
 	kubeAgent: "Agent that reports the inventory of a Kubernetes cluster to a Beckon server",
 }
 
-// writePackage writes a Debian package. Its maintainer scripts are in the
-// directory of the same name.
+// writePackage writes a Debian package. Its maintainer scripts are in the directory
+// that is named after the package.
 func (r release) writePackage(name, arch string) error {
 	info := nfpm.WithDefaults(&nfpm.Info{
 		Name:            name,

@@ -107,7 +107,8 @@ func (h *Heartbeat) HandleResponse(res api.HeartbeatResponse, sentHello bool) er
 	return nil
 }
 
-// RecordAttempt schedules or discards a check of the built-in registry.
+// RecordAttempt passes the outcome of a heartbeat to the monitor of the built-in
+// registry, which checks the registry only after a success.
 func (h *Heartbeat) RecordAttempt(err error) { h.Registry.RecordHeartbeat(err) }
 
 // NewSession returns a new session for the same journal.

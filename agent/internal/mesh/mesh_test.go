@@ -375,7 +375,7 @@ func TestReportsOnlyChangesAndNewDocuments(t *testing.T) {
 	r, changed := reconcileOnce(t, m, doc)
 	if !changed || r.Cursor != 7 || r.Health.Reason != api.MeshUnavailable ||
 		!strings.Contains(r.Health.Message, "--no-mesh") || r.Peers[0].Reason != api.PeerNotReady {
-		t.Fatalf("report = %+v with health %+v, changed = %v, want a message that mentions --no-mesh", r, r.Health, changed)
+		t.Fatalf("report = %+v with health %+v, changed = %v, want a mention of --no-mesh", r, r.Health, changed)
 	}
 	if _, changed := reconcileOnce(t, m, doc); changed {
 		t.Error("an unchanged report would be sent again")

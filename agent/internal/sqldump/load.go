@@ -112,7 +112,7 @@ func (l *loader) execute(ctx context.Context, it item) error {
 }
 
 // flush runs the pending statements. It uses the extended query protocol, in which
-// the server rejects a statement that turns out to be several.
+// the server rejects a query that contains more than one statement.
 func (l *loader) flush(ctx context.Context) error {
 	if len(l.batch) == 0 {
 		return nil

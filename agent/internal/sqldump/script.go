@@ -15,7 +15,7 @@ var (
 		`(set|reset) (session |local )?(role|session authorization|session_authorization)`,
 		`(create|alter|drop) (database|role|user|group|tablespace)`,
 		`comment on (extension|database|role|tablespace|schema public)`,
-		// pg_dump 17 sets transaction_timeout even for servers that do not know it.
+		// pg_dump 17 sets transaction_timeout even for servers that do not support it.
 		`set (default_tablespace|transaction_timeout)`,
 	}, "|") + `)( |$)`)
 	userMappingPattern = regexp.MustCompile(`^\w+ user mapping (for|if) `)
@@ -26,10 +26,10 @@ var (
 	copyInPattern = regexp.MustCompile(`^copy .* from std(in|out)( |$)`) // PostgreSQL treats both as stdin
 )
 
-// strictSettings are the statements of pg_dump's preamble with which a valid database
-// can fail to load. An empty search path breaks functions that use unqualified names
-// and are called by an index, constraint or materialized view. Turning off row
-// security is an error for a materialized view of a table that forces it.
+// strictSettings are the statements in pg_dump's preamble that can make a valid
+// dump fail to load. An empty search path breaks functions that use unqualified
+// names and are called by an index, constraint or materialized view. Turning off
+// row security is an error for a materialized view of a table that forces it.
 var strictSettings = []string{
 	"SELECT pg_catalog.set_config('search_path', '', false);",
 	"SET row_security = off;",

@@ -7,8 +7,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// CachedState is what the agent has learned from the server and retains across
-// restarts.
+// CachedState is the data from the server that the agent retains across restarts.
 type CachedState struct {
 	NodeID    string     `json:"node_id"`
 	ConfigSeq int64      `json:"config_seq"` // older config documents are rejected

@@ -15,15 +15,15 @@ import (
 const formatPrefix = "format-"
 
 // ErrUnsupportedFormat is returned for a state directory that another version of
-// the agent has migrated to a format that this one cannot read.
+// the agent has migrated to a format that this version cannot read.
 var ErrUnsupportedFormat = errors.New("unsupported state format")
 
 // Formats returns the state formats that this version can read.
 //
 // A change that older versions would misread needs a new format. The version that
 // introduces it must go on using the old format while it is on trial, because the
-// previous version may have to return. It may create the marker and migrate only
-// once its upgrade is confirmed.
+// launcher may roll back to the previous version. It may create the marker and
+// migrate only once its upgrade is confirmed.
 func Formats() []int { return []int{1} }
 
 // Format returns the format of the state directory at path: the highest number that

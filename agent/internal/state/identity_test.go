@@ -305,7 +305,7 @@ func TestResetRemovesIdentity(t *testing.T) {
 			t.Errorf("%s: Revocation() = %v, %v; want nil", name, marker, err)
 		}
 		f.must(f.Reset())
-		f.must(f.Revoke("node_1")) // an agent that is still running learns of the revocation
+		f.must(f.Revoke("node_1")) // an agent that is still running receives the revocation
 		f.wantFiles(retained...)
 	}
 }

@@ -298,9 +298,10 @@ func (d *Dir) Reset() error {
 func (d *Dir) deleteAppSecrets() error {
 	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/*")
 	if len(names) > 0 {
-		// Prepare for a deploy after a rejoin. The new hash key makes it replace the
-		// containers whose files are deleted here. Deleting the salt changes the
-		// names of the content directories, so it cannot reuse a partly deleted one.
+		// The new hash key makes a deploy after a rejoin replace the containers
+		// whose files are deleted here. Deleting the salt changes the names of the
+		// content directories, so that deploy cannot reuse a partly deleted
+		// directory.
 		err = d.replaceHashKey()
 		names = slices.Insert(names, 0, MountsDir+"/.salt")
 	}

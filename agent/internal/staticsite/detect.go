@@ -153,8 +153,8 @@ func (p project) isServer() bool {
 		serverCommand.MatchString(p.Scripts["start"]) || p.framework().buildsServer(p)
 }
 
-// Detect reports whether src is a static site and, if so, what identifies it. An
-// application with a server of its own is not a static site.
+// Detect reports whether src is a static site and, if so, the reason for that
+// conclusion. An application with a server of its own is not a static site.
 func Detect(src fs.FS) (reason string, ok bool) {
 	p, err := loadProject(src)
 	if p.isServer() {

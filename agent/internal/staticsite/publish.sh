@@ -67,7 +67,8 @@ find "$www" ! -type l -exec chmod u=rwX,go=rX {} +
 fallback=index.html
 [ ! -f "$www/200.html" ] || fallback=200.html
 if [ "$spa" = auto ]; then
-	# A build may copy auxiliary pages, so only other index pages count against it.
+	# A single-page application has one HTML page. A build may add auxiliary pages,
+	# so after a build only index.html files are counted.
 	pages='*.html'
 	[ "$built" = false ] || pages=index.html
 	spa=no

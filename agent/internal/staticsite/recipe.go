@@ -224,7 +224,8 @@ func (g *generator) outputCandidates() []string {
 	if dirs == nil {
 		common = append(common, "public")
 	}
-	// Prefer what the build creates to stale output in the source.
+	// Check directories that already have an index.html last, because they may hold
+	// stale output.
 	var existing []string
 	for _, dir := range common {
 		switch {

@@ -119,7 +119,7 @@ func TestConcurrentDownloadsOfOneTransfer(t *testing.T) {
 	wantEmpty(t, dir)
 }
 
-// A proxy knows the public key, so it can create a file that decrypts.
+// A proxy can see the public key, so it can forge a file that decrypts.
 func TestDownloadRejectsSubstitutedContent(t *testing.T) {
 	key, dir := newKey(t), t.TempDir()
 	_, d := encrypt(t, key, content)

@@ -24,7 +24,8 @@ const (
 )
 
 // checkPlatform returns an error unless path is an executable for the same CPU as the
-// running one. Running it proves nothing, because the kernel may emulate other CPUs.
+// running one. Running the file would not detect a mismatch, because the kernel may
+// emulate other CPUs.
 func checkPlatform(path string) error {
 	self, err := elf.Open("/proc/self/exe")
 	if err != nil {

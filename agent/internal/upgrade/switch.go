@@ -32,8 +32,8 @@ const (
 var errRetry = errors.New("the download did not finish")
 
 // upgrade makes one attempt at a request that has no outcome. It returns nil if the
-// request now has one or was withdrawn, and otherwise [ErrSwitched] or an error to
-// retry.
+// request has now finished or was withdrawn, and otherwise [ErrSwitched] or an
+// error to retry.
 func (m *Manager) upgrade(ctx context.Context, desired api.DesiredVersion) error {
 	v := versions.Version{RequestID: desired.ID, Version: desired.Version}
 	if version, err := api.ParseVersion(desired.Version); err == nil {
@@ -166,7 +166,7 @@ func selectBinary(binaries []api.AgentBinary) (b api.AgentBinary, err error) {
 
 const platform = runtime.GOOS + "/" + runtime.GOARCH
 
-// download counts an attempt and then downloads what is missing of the binary.
+// download counts an attempt and then downloads the rest of the binary.
 func (m *Manager) download(ctx context.Context, v versions.Version, binary api.AgentBinary) error {
 	path := m.dir.Binary(v.SHA256)
 	r, err := m.load()

@@ -184,7 +184,7 @@ func (m *Manager) Run(ctx context.Context) error {
 // returns the time until the next step.
 func (m *Manager) step(ctx context.Context) (time.Duration, error) {
 	delay, c := api.ResyncInterval, m.heartbeats()
-	if c.outdated { // without heartbeats, nothing announces a new document
+	if c.outdated { // heartbeats are rejected, so poll for a new document
 		delay = api.HeartbeatInterval
 		if err := m.cfg.Documents.Refresh(ctx); err != nil {
 			return 0, err
@@ -247,8 +247,9 @@ func (m *Manager) fail(v versions.Version, cause error) {
 	}
 }
 
-// prune deletes unused binaries. If the record has been lost, it does not name the
-// binary of this process, which is still needed to start supervisors.
+// prune deletes unused binaries. It does nothing if the record does not match this
+// process, as after the record was lost, because the running binary is still needed
+// to start supervisors.
 func (m *Manager) prune(r versions.Record) {
 	if r.Trial != nil && !m.cfg.Child || r.Selected() == nil && m.cfg.Child {
 		return

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// node is an agent's surroundings, with faults.
+// node fakes the dependencies of a Manager and can inject faults.
 type node struct {
 	t   *testing.T
 	cfg Config
@@ -353,7 +353,7 @@ func TestTrial(t *testing.T) {
 	})
 }
 
-// The server knows only the newer request, but the older one is rolled back last.
+// The server tracks only the newer request, but the older one is rolled back last.
 func TestConsecutiveRollbacksAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, t.TempDir())

@@ -1,5 +1,5 @@
 // Package upstream manages the files from which the reverse proxy reads the
-// addresses of instances. The proxy reads one for each request, so replacing them
+// addresses of instances. The proxy reads one file for each request, so replacing the files
 // moves traffic without a reload.
 //
 // Each app has a directory:
@@ -30,9 +30,9 @@ const FilesPerPool = 120
 
 // Addresses for a pool that has no endpoints.
 const (
-	// retryAddress cannot be dialed, which the proxy retries until its timeout.
+	// retryAddress cannot be dialed, so the proxy retries until its timeout.
 	retryAddress = "unix//dev/null/starting"
-	// rejectAddress cannot be parsed, which fails a request immediately.
+	// rejectAddress cannot be parsed, so the request fails immediately.
 	rejectAddress = "unavailable:0-1"
 )
 

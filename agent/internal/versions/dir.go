@@ -36,8 +36,8 @@ var digestPattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
 // ValidDigest reports whether s is a SHA-256 in lowercase hex.
 func ValidDigest(s string) bool { return digestPattern.MatchString(s) }
 
-// Dir is the directory "versions" in the state directory. The launcher writes to it
-// between agents, and the agent while it runs.
+// Dir is the directory "versions" in the state directory. The agent writes to it
+// while running, and the launcher writes to it while no agent is running.
 type Dir struct{ path string }
 
 // In returns the versions directory of a state directory. It need not exist.

@@ -1,9 +1,9 @@
 // Package versions stores the agent binaries that remote upgrades install, and the
 // record that selects one of them.
 //
-// The launcher and the agent that it starts can be years apart, so the directory
-// layout, [Record] and [BuildInfo] are frozen. A launcher drops fields that it does
-// not know when it rewrites the record. See docs/adr/0042-agent-launcher.md.
+// The launcher can be years older than the agent that it starts, so the directory
+// layout, [Record] and [BuildInfo] are frozen. A launcher drops unknown fields when
+// it rewrites the record. See docs/adr/0042-agent-launcher.md.
 package versions
 
 import (

@@ -158,8 +158,8 @@ func (r *restore) swap(ctx context.Context) error {
 	return nil
 }
 
-// cleanUp deletes the data that is not in use, and a volume that was created for a
-// restore that failed.
+// cleanUp deletes the staging directory. If the restore created the volume and then
+// failed, it also deletes the volume.
 func (r *restore) cleanUp(ctx context.Context, succeeded bool) {
 	v := r.volume
 	err := disk.RemoveAll(r.files.StagingDir)

@@ -103,7 +103,7 @@ func (v volume) explain(verb string, err error) error {
 }
 
 // Backup handles the volume.backup command. A service that does not become ready
-// again is a warning, because the backup is complete.
+// again causes only a warning, because the backup is complete.
 func (s *Service) Backup(ctx context.Context, p api.VolumeBackupPayload) (res api.BackupResult, err error) {
 	if res.Backup = s.cfg.Backups.Get(p.BackupID); res.Backup != nil {
 		return res, nil // an earlier attempt got this far

@@ -104,7 +104,7 @@ func TestRoundTrip(t *testing.T) {
 
 func TestExtractReplacesOwners(t *testing.T) {
 	owner, target := workload.Owner{UID: os.Geteuid(), GID: os.Getegid()}, filepath.Join(t.TempDir(), "data")
-	archive := craft(tar.Header{Name: ".", Typeflag: tar.TypeReg, Uid: 4242, Gid: 4242})
+	archive := buildArchive(tar.Header{Name: ".", Typeflag: tar.TypeReg, Uid: 4242, Gid: 4242})
 	must(t, Extract(t.Context(), bytes.NewReader(archive), target, &owner))
 	var stat unix.Stat_t
 	if must(t, unix.Stat(target, &stat)); int(stat.Uid) != owner.UID || int(stat.Gid) != owner.GID {
@@ -133,7 +133,7 @@ func TestWriteWarnsAboutChangingFile(t *testing.T) {
 	}
 }
 
-func craft(headers ...tar.Header) []byte {
+func buildArchive(headers ...tar.Header) []byte {
 	var b bytes.Buffer
 	compressed := gzip.NewWriter(&b)
 	w := tar.NewWriter(compressed)
@@ -169,7 +169,7 @@ func TestExtractCannotEscape(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		owner := workload.Owner{UID: os.Geteuid(), GID: os.Getegid()}
-		if Extract(t.Context(), bytes.NewReader(craft(headers...)), filepath.Join(dir, "data"), &owner) == nil {
+		if Extract(t.Context(), bytes.NewReader(buildArchive(headers...)), filepath.Join(dir, "data"), &owner) == nil {
 			t.Errorf("%s: the archive was accepted", name)
 		}
 		if _, err := os.Lstat(filepath.Join(dir, "new")); err == nil || describe(t, outside) != before {

@@ -17,7 +17,7 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// Serve runs wireguard-go on an existing TUN device until that is deleted. Its
+// Serve runs wireguard-go on an existing TUN device until the device is deleted. Its
 // arguments are the interface's name, the runtime directory and a user ID.
 //
 // The process must start as root, and do nothing else. Root is needed to attach to
@@ -116,8 +116,9 @@ func dropPrivileges(id int) error {
 	if err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(id), syscall.Setuid(id)); err != nil {
 		return err
 	}
-	// That cleared the signal that kills the process along with its supervisor. The
-	// setting belongs to a thread, which must therefore stay alive.
+	// Changing the user clears the parent-death signal, which kills the process
+	// along with its supervisor, so set it again. The setting belongs to a thread,
+	// which must therefore stay alive.
 	runtime.LockOSThread()
 	return unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGKILL), 0, 0, 0)
 }

@@ -155,7 +155,7 @@ func (u *userspaceDriver) waitUntilReady(ctx context.Context, id string) error {
 
 // stop kills the process and deletes its configuration.
 func (u *userspaceDriver) stop(ctx context.Context) error {
-	if err := ctx.Err(); err != nil { // a replacement could not be started
+	if err := ctx.Err(); err != nil { // with ctx done, no replacement process could start
 		return err
 	}
 	instances, err := u.processes.List(identity.App)
