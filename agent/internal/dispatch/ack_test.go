@@ -45,9 +45,9 @@ func (f *fixture) ackCount(id string) (n int) {
 // An ack is valid for one minute, so that a machine restored from a snapshot
 // does not rerun commands.
 func TestExpiredAckIsRenewed(t *testing.T) {
-	for wait, wantAcks := range map[time.Duration]int{59 * time.Second: 1, time.Minute: 2, time.Hour: 2} {
+	for wait, wantAcks := range map[time.Duration]int{59 * time.Second: 1, time.Minute: 2, 4 * time.Minute: 2} {
 		withFixture(t, func(f *fixture) {
-			f.queueBehindSlowCommand(min(wait, 4*time.Minute), nil)
+			f.queueBehindSlowCommand(wait, nil)
 			f.Wait()
 			f.wantRuns("first", "second")
 			if f.ackCount("cmd_1") != 1 || f.ackCount("cmd_2") != wantAcks {

@@ -340,8 +340,7 @@ func TestClockJumps(t *testing.T) {
 	}
 }
 
-// The monotonic clock stops during suspend, so Age must use the wall clock.
-func TestTimesHaveNoMonotonicPart(t *testing.T) {
+func TestAge(t *testing.T) {
 	j, err := journal.Open(filepath.Join(t.TempDir(), "journal.db"), time.Now)
 	if err != nil {
 		t.Fatal(err)
