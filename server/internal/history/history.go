@@ -1,7 +1,7 @@
 // Package history stores and queries the resource usage of nodes and instances
 // over time, and the HTTP [Traffic] of apps.
 //
-// [Service.Record] buffers samples in memory, and [Service.Flush] merges them into
+// [Service.RecordAt] buffers samples in memory, and [Service.Flush] merges them into
 // chunks in the database. Queries read both. If there are several servers, each
 // buffers the samples of all nodes; storing a sample twice has no effect.
 package history
@@ -33,7 +33,6 @@ const flushTopic = "history-flush"
 // safe for concurrent use.
 type Service struct {
 	store             *store.Store
-	clock             func() time.Time
 	heartbeatInterval func() time.Duration
 	log               *slog.Logger
 	dropped           atomic.Int64
@@ -52,9 +51,9 @@ type buffer struct {
 }
 
 // New returns a Service for agents that send a heartbeat every heartbeatInterval.
-func New(st *store.Store, clock func() time.Time, heartbeatInterval func() time.Duration, log *slog.Logger) *Service {
+func New(st *store.Store, heartbeatInterval func() time.Duration, log *slog.Logger) *Service {
 	s := &Service{
-		store: st, clock: clock, heartbeatInterval: heartbeatInterval, log: log,
+		store: st, heartbeatInterval: heartbeatInterval, log: log,
 		buffers: map[string]*buffer{},
 	}
 	st.Bus().Subscribe(flushTopic, bus.Handler{
@@ -64,12 +63,8 @@ func New(st *store.Store, clock func() time.Time, heartbeatInterval func() time.
 	return s
 }
 
-// Record buffers a sample under the current time, without using the database. It
-// keeps only a node's first sample in each 10-second period.
-func (s *Service) Record(nodeID string, m api.Metrics) { s.RecordAt(nodeID, s.clock(), m) }
-
-// RecordAt is like [Service.Record] for a sample that any server received at the
-// given time.
+// RecordAt buffers a sample that any server received at the given time, without
+// using the database. It keeps only a node's first sample in each 10-second period.
 func (s *Service) RecordAt(nodeID string, receivedAt time.Time, m api.Metrics) {
 	at := roundDown(receivedAt.Unix(), rawResolution)
 	s.mu.Lock()

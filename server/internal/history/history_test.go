@@ -107,9 +107,9 @@ func TestSamplesAreVisibleImmediatelyAndSurviveRestart(t *testing.T) {
 		wantCPU(t, f, r, "[10]")
 
 		check(t, f.History.Flush(t.Context()))
-		f.History.Record(a.ID, cpu(20.5))
+		f.History.RecordAt(a.ID, f.Clock.Now(), cpu(20.5))
 		f.Clock.Advance(2 * time.Minute)
-		f.History.Record(a.ID, api.Metrics{Node: &api.NodeMetrics{CPUPct: new(0.0), MemUsed: new(int64(4096))}})
+		f.History.RecordAt(a.ID, f.Clock.Now(), api.Metrics{Node: &api.NodeMetrics{CPUPct: new(0.0), MemUsed: new(int64(4096))}})
 		wantCPU(t, f, r, "[15.25 - 0]")
 
 		canceled, cancel := context.WithCancel(t.Context())
@@ -131,7 +131,7 @@ func TestRollupsOutliveSamples(t *testing.T) {
 		a, start := f.Join(t, "a"), f.Clock.Now()
 		r := api.MetricsRange{Since: start, Until: start.Add(2 * time.Hour), StepS: 1800}
 		for _, pct := range []float64{10, 30, 50} {
-			f.History.Record(a.ID, cpu(pct))
+			f.History.RecordAt(a.ID, f.Clock.Now(), cpu(pct))
 			check(t, f.History.Flush(t.Context()))
 			f.Clock.Advance(30 * time.Minute)
 		}
@@ -147,7 +147,7 @@ func TestRollupsOutliveSamples(t *testing.T) {
 		wantCPU(t, f, r, "[10 30 50 -]")
 		pruneAt(27*time.Hour, 1)
 		wantCPU(t, f, r, "[20 50]")
-		f.History.Record(a.ID, cpu(7))
+		f.History.RecordAt(a.ID, f.Clock.Now(), cpu(7))
 		wantCPU(t, f, api.MetricsRange{Since: start, StepS: 12 * 3600}, "[35 - 7]")
 		pruneAt(30*day, 1)
 		wantCPU(t, f, r, "[20 50]")
@@ -166,7 +166,7 @@ func TestDefaultStepHasNoFalseGaps(t *testing.T) {
 		for i := range 50 {
 			arrival := start.Add(time.Duration(i*intervalS+random.IntN(12)) * time.Second)
 			f.Clock.Advance(arrival.Sub(f.Clock.Now()))
-			f.History.Record(a.ID, sample)
+			f.History.RecordAt(a.ID, f.Clock.Now(), sample)
 		}
 		check(t, f.History.Flush(t.Context()))
 		s := nodeSeries(t, f, api.MetricsRange{Since: start})[0]
@@ -197,7 +197,7 @@ func TestAppSeriesContinueAcrossDeploys(t *testing.T) {
 			{instance(second, "web", 1, 3), instance(other, "web", 1, 9)},
 		} {
 			check(t, f.History.Flush(t.Context()))
-			f.History.Record(a.ID, api.Metrics{Instances: instances})
+			f.History.RecordAt(a.ID, f.Clock.Now(), api.Metrics{Instances: instances})
 			f.Clock.Advance(time.Minute)
 		}
 		want := []string{"a db.1 [0.25 - - -]", "a web.1 [1 2 3 -]"}
@@ -220,7 +220,7 @@ func TestAppSeriesAreLimited(t *testing.T) {
 		for i := range 15 {
 			sample.Instances = append(sample.Instances, instance(name, "web", i+1, 1))
 		}
-		f.History.Record(a.ID, sample)
+		f.History.RecordAt(a.ID, f.Clock.Now(), sample)
 	}
 	for node, want := range map[string][2]int{"": {api.MaxMetricInstances, 3}, "c": {15, 0}} {
 		series, omitted := appCPU(t, f, api.AppMetricsRequest{App: "shop", Node: node})
@@ -240,8 +240,8 @@ func TestHostileNodeCannotForgeOrFloodSeries(t *testing.T) {
 			instance(foreign, "web", 1, 1), instance(own, fmt.Sprint("s", i), 1, 1),
 			instance(fmt.Sprint("dep_", i), "web", 1, 1),
 		}
-		f.History.Record(a.ID, sample)
-		f.History.Record(a.ID, cpu(100)) // too soon
+		f.History.RecordAt(a.ID, f.Clock.Now(), sample)
+		f.History.RecordAt(a.ID, f.Clock.Now(), cpu(100)) // too soon
 		f.Clock.Advance(10 * time.Second)
 	}
 	// Two series each have 180 points more than the limit of 120. Of the 600 made-up
@@ -266,7 +266,7 @@ func TestFlushRotatesThroughNodes(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	for _, want := range []int{100, 150} {
 		for i := range 150 {
-			f.History.Record(fmt.Sprint("node_", i), cpu(1))
+			f.History.RecordAt(fmt.Sprint("node_", i), f.Clock.Now(), cpu(1))
 		}
 		before := f.Store.Stats().Updates
 		check(t, f.History.Flush(t.Context()))
@@ -282,7 +282,7 @@ func TestMalformedChunkIsReplaced(t *testing.T) {
 	a, r := f.Join(t, "a"), api.MetricsRange{Since: f.Clock.Now()}
 	f.Exec(t, `INSERT INTO metric_chunks VALUES ($1, 10, $2, 30, $3)`, a.ID, r.Since.UnixMilli(), []byte{1, 40})
 	wantCPU(t, f, r, "[-]")
-	f.History.Record(a.ID, cpu(1))
+	f.History.RecordAt(a.ID, f.Clock.Now(), cpu(1))
 	check(t, f.History.Flush(t.Context()))
 	wantCPU(t, f, r, "[1]")
 }
@@ -308,7 +308,7 @@ func TestStorageStopsGrowing(t *testing.T) {
 						sample.Instances = append(sample.Instances, instance(id, "web", i+1, random.Float64()))
 						sample.Instances[i].MemBytes = bytes()
 					}
-					f.History.Record(nodeID, sample)
+					f.History.RecordAt(nodeID, f.Clock.Now(), sample)
 				}
 				if f.Clock.Advance(interval); elapsed%flushEvery == 0 {
 					check(t, f.History.Flush(t.Context()))

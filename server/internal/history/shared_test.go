@@ -43,7 +43,7 @@ func TestSamplesSplitBetweenServersAreMerged(t *testing.T) {
 	// These samples are on one server only.
 	for i, f := range servers {
 		a.Clock.Advance(30 * time.Second)
-		f.History.Record(agent.ID, cpu(float64(50+10*i)))
+		f.History.RecordAt(agent.ID, f.Clock.Now(), cpu(float64(50+10*i)))
 	}
 	onEach(t, servers, func(f *servertest.Fleet) error { return f.History.Flush(t.Context()) })
 	onEach(t, servers, func(f *servertest.Fleet) error { return f.Traffic.FlushAll(t.Context()) })

@@ -250,7 +250,7 @@ func newBaseServices(cfg Config) *Services {
 	})
 	s.ServerBackups = backup.NewStorage(cfg.BackupStorage, cfg.ServerBackup, cfg.Vault)
 
-	s.History = history.New(st, cfg.Clock, func() time.Duration { return s.Presence.LongestInterval() }, cfg.Log)
+	s.History = history.New(st, func() time.Duration { return s.Presence.LongestInterval() }, cfg.Log)
 	s.Presence = presence.New(st, hub.Streams, s.History, cfg.Clock, cfg.HeartbeatInterval, cfg.Protocol)
 	s.Nodes = node.New(st, authority, s.Presence, cfg.AllowSigned)
 	s.NodeConfig = nodeconfig.New(st, hub, authority, s.Nodes)
