@@ -70,7 +70,8 @@ func Call[Req, Res any](ctx context.Context, c *Client, e api.Endpoint[Req, Res]
 	if len(body) > limit {
 		return result, newIntermediaryError(resp, body)
 	}
-	return result, decodeResponse(resp, body, &result)
+	err = decodeResponse(resp, body, &result)
+	return result, err
 }
 
 // Upload sends size bytes from body to e and returns the decoded response. It
@@ -98,7 +99,8 @@ func Upload[Res any](
 	if err != nil {
 		return result, fmt.Errorf("read response: %w", err)
 	}
-	return result, decodeResponse(resp, data, &result)
+	err = decodeResponse(resp, data, &result)
+	return result, err
 }
 
 // Put is like [Upload] for a body that is in memory. params must have the same type

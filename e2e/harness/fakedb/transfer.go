@@ -24,7 +24,8 @@ func (s session) openSecrets(commandID string, ack api.AckResponse) (secrets api
 	if err != nil {
 		return secrets, err
 	}
-	return secrets, json.Unmarshal(plaintext, &secrets)
+	err = json.Unmarshal(plaintext, &secrets)
+	return secrets, err
 }
 
 func (s session) upload(ctx context.Context, u api.Upload, content []byte) error {

@@ -47,7 +47,8 @@ func scanCredential(row store.Scanner) (c credential, err error) {
 		c.hostKeys = append(c.hostKeys, key)
 		c.HostKeyFingerprints = append(c.HostKeyFingerprints, ssh.FingerprintSHA256(key))
 	}
-	return c, json.Unmarshal([]byte(apps), &c.Apps)
+	err = json.Unmarshal([]byte(apps), &c.Apps)
+	return c, err
 }
 
 func scanAPICredential(row store.Scanner) (api.GitCredential, error) {

@@ -198,7 +198,8 @@ func TestRetryThatOverlapsOriginalOnAnotherServer(t *testing.T) {
 	var original *httptest.ResponseRecorder
 	retry := serve(b, func(context.Context, thing) (thing, error) {
 		original = serve(a, func(ctx context.Context, res thing) (thing, error) {
-			return res, idempotency.Mutate(ctx, a.Store, &res, func(*store.Tx) error { return nil })
+			err := idempotency.Mutate(ctx, a.Store, &res, func(*store.Tx) error { return nil })
+			return res, err
 		})
 		return thing{}, api.Errorf(api.NameTaken, "the thing exists")
 	})

@@ -37,9 +37,10 @@ func (s *Service) Prune(ctx context.Context, req api.PruneImagesRequest) (api.Pr
 	if err != nil {
 		return res, err
 	}
-	return res, idempotency.Mutate(context.WithoutCancel(ctx), s.cfg.Store, &res, func(tx *store.Tx) error {
+	err = idempotency.Mutate(context.WithoutCancel(ctx), s.cfg.Store, &res, func(tx *store.Tx) error {
 		return recordPruned(tx, res)
 	})
+	return res, err
 }
 
 // Sweep collects garbage, unless the fleet is paused.

@@ -68,9 +68,10 @@ const selectSets = `
 	FROM secrets s `
 
 func scan(row store.Scanner) (s set, err error) {
-	return s, row.Scan(&s.id, &s.name, &s.asUser, &s.version,
+	err = row.Scan(&s.id, &s.name, &s.asUser, &s.version,
 		store.JSON(&s.selector.Nodes), store.JSON(&s.selector.Labels), &s.selector.AllNodes,
 		&s.created, &s.updated, store.JSON(&s.allowedApps), &s.bytes)
+	return s, err
 }
 
 func list(tx *store.Tx, where string, args ...any) ([]set, error) {

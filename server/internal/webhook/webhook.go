@@ -76,7 +76,8 @@ func (s *Service) find(tx *store.Tx, condition, arg string) (r record, err error
 	}
 	source, err := s.sourceFingerprint(tx, r.spec)
 	r.AllowHostAccess = approvedSource == source
-	return r, errors.Join(err, json.Unmarshal([]byte(lastDelivery), &r.LastDelivery))
+	err = errors.Join(err, json.Unmarshal([]byte(lastDelivery), &r.LastDelivery))
+	return r, err
 }
 
 // sourceFingerprint identifies the Compose project that a push would load. An
