@@ -178,7 +178,7 @@ func (a *agentFixture) checkTierEnforced(ctx context.Context) error {
 	if r.Status != api.OutcomeRejected || r.Reason != string(api.TierTooLow) {
 		return expected("rejected, tier_too_low", fmt.Sprintf("%s, %s", r.Status, r.Reason))
 	}
-	return a.applySettings(ctx, api.Settings{}) // restore the privilege level for later rules
+	return a.applySettings(ctx, api.Settings{}) // restore the tier for later rules
 }
 
 func (a *agentFixture) checkRedelivery(ctx context.Context) error {

@@ -267,7 +267,7 @@ func (a *agentFixture) checkMissingDeployment(ctx context.Context) error {
 	a.setStub(api.PostReport, fixedResponse(http.StatusOK, "application/json", "{}"))
 	a.kill() // first, so that the old process's requests are not counted
 	mark := a.mark()
-	if err := a.ensureRunning(ctx); err != nil { // the agent sends its host details at startup
+	if err := a.ensureRunning(ctx); err != nil { // the agent sends a hello at startup
 		return err
 	}
 	_, err = a.waitFor(ctx, "a report that dep_conformance is removed", mark, func(x exchange) bool {

@@ -181,7 +181,7 @@ func (a *agentFixture) checkScheduledRenewal(ctx context.Context) error {
 	if err := a.ensureRunning(ctx); err != nil {
 		return err
 	}
-	// The agent must renew by 55% of the certificate's lifetime.
+	// The agent must renew by 55% of the certificate's lifetime; 14/24 is 58%.
 	return a.expectRenewalAfter(ctx, api.CertificateTTL*14/24, "a renewal halfway through the certificate's lifetime")
 }
 

@@ -26,7 +26,7 @@ const (
 	Full Profile = "full"
 )
 
-// Outcome reports whether a rule passed.
+// Outcome is whether a rule passed, failed or was skipped.
 type Outcome string
 
 // Possible outcomes.
