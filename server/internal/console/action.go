@@ -37,7 +37,7 @@ type action[Req, Res any] struct {
 	endpoint api.Endpoint[Req, Res]
 	build    func(*form.Values) Req
 
-	label       string // of the button
+	label       string // text of the button that opens the dialog
 	submitLabel string // default: label
 	title, help string
 	message     string // shown on success
@@ -194,7 +194,7 @@ func (a action[Req, Res]) buildRequests(r *request) (requests []Req, err error) 
 	}
 	values.Form.Del(a.bulkParam)
 	values.Form.Del(a.bulkParam + "_name")
-	if len(targets)*len(values.Form.Encode()) > api.MaxBody { // each request has its own copy
+	if len(targets)*len(values.Form.Encode()) > api.MaxBody { // each request has its own copy of the form
 		return nil, api.Errorf(api.Invalid, "the form is too large for %s", count(len(targets), "item"))
 	}
 	for _, target := range targets {

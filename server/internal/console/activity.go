@@ -20,7 +20,8 @@ var eventPages = map[string]string{
 	"rollout": "/rollouts/", "upgrade": "/rollouts/",
 }
 
-// eventURL returns the page of an event's subject, or "" if the user can open none.
+// eventURL returns the page of an event's subject, or "" if the subject has no
+// page that the user may open.
 func eventURL(e api.Event, appLimited bool) string {
 	resource, _, _ := strings.Cut(e.Kind, "_")
 	if eventPages[resource] == "" || appLimited && resource == "operation" {

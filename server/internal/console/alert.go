@@ -13,8 +13,8 @@ func loadAlerts(r *request) api.Page[api.Alert] {
 	})
 }
 
-// alertLink returns the page that shows the cause of an alert. It returns nil if that
-// is the page of the alert's app or nodes.
+// alertLink returns a link to the page that shows the cause of an alert. It
+// returns nil if the cause is on the page of the alert's app or nodes.
 func alertLink(a api.Alert) *link {
 	switch a.Kind {
 	case api.AlertBuildFailed: // only the remedy has the build's ID

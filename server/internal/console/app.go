@@ -29,7 +29,7 @@ type appPage struct {
 	Deployments api.Page[api.Deployment]
 	Routes      api.Page[api.RouteSummary] // only the first few
 	Traffic     []chart.Chart
-	Databases   []api.Database // the linked ones that the user may see
+	Databases   []api.Database // linked databases that the user may see
 	Builds      appBuilds
 }
 

@@ -49,7 +49,8 @@ func loadSubjectBackups(r *request, filter api.SubjectFilter) subjectBackups {
 	}
 }
 
-// restorable reports whether a backup's file exists on its node or off it.
+// restorable reports whether a backup succeeded and is still on its node or has
+// an off-node copy.
 func restorable(b api.Backup) bool {
 	return b.State == api.BackupSucceeded && (b.OnNode || b.Copy != nil && b.Copy.State == api.BackupSucceeded)
 }
@@ -60,8 +61,8 @@ func restorableBackups(r *request, filter api.SubjectFilter) []api.Backup {
 	return slices.DeleteFunc(backups, func(b api.Backup) bool { return !restorable(b) })
 }
 
-// stepStatus describes a copy or verification without a column heading: "Copied",
-// "Copy failed" or "Not copied".
+// stepStatus describes a backup's copy or verification in words that need no
+// column heading, such as "Copied", "Copy failed" or "Not copied".
 func stepStatus(step *api.BackupStep, name, done string) status {
 	switch {
 	case step == nil:
@@ -77,8 +78,8 @@ func backupLabel(b api.Backup) string {
 		b.CreatedAt.UTC().Format("2006-01-02 15:04:05 UTC"), b.Kind, bytesize.Format(b.SizeBytes))
 }
 
-// backupField returns a select field with the backup in the "backup" parameter or,
-// if there is none, with the given choices.
+// backupField returns a drop-down list of the given backups. If the "backup"
+// parameter is set, the list has only that backup.
 func backupField(r *request, choices []api.Backup) form.Field {
 	field := form.Field{Name: "backup", Label: "Backup", Options: form.Options("", "Choose a backup")}
 	if id := r.FormValue("backup"); id != "" {

@@ -16,7 +16,7 @@ import (
 const (
 	// buildLogTail is the number of lines that the log viewer retains.
 	buildLogTail = 5000
-	// buildLogWait is the longest silence on the stream of a build's log.
+	// buildLogWait is the maximum time between writes to a build's log stream.
 	buildLogWait = api.Wait(api.Keepalive / time.Second)
 )
 
@@ -43,7 +43,7 @@ func loadBuild(r *request) buildPage {
 }
 
 // streamBuildLog sends the lines of a build's log as NDJSON until the build ends,
-// and then {"complete":true}. If the stream ends without that, the browser
+// and then {"complete":true}. If the stream ends without that marker, the browser
 // reconnects.
 func streamBuildLog(r *request) error {
 	values := form.Values{Form: r.Form}
@@ -72,8 +72,8 @@ func streamBuildLog(r *request) error {
 	return nil
 }
 
-// downloadBuildLog sends all lines that the server has now, which is at most a few
-// MiB.
+// downloadBuildLog sends a build's log so far. It buffers the log, which is at
+// most a few MiB.
 func downloadBuildLog(r *request) error {
 	var text strings.Builder
 	for req := (api.BuildLogRequest{ID: r.PathValue("id")}); ; {
@@ -96,12 +96,13 @@ func downloadBuildLog(r *request) error {
 // appBuilds is the part of an app's page about its source and builds.
 type appBuilds struct {
 	Recent  api.Page[api.Build]
-	Notice  *api.Build // the latest build, if it is unfinished or explains a missing update
+	Notice  *api.Build // the latest build, if unfinished, or failed with no later deploy
 	UsesGit bool
 	Webhook *api.Webhook
 }
 
-// loadAppBuilds takes the app's latest rollout, which may be nil.
+// loadAppBuilds loads an app's recent builds and webhook. rollout is the app's
+// latest rollout, or nil.
 func loadAppBuilds(r *request, app api.App, rollout *api.Rollout) appBuilds {
 	p := appBuilds{
 		Recent:  get(r, api.ListBuilds, api.ListBuildsRequest{PageRequest: api.PageRequest{Limit: 3}, App: app.Name}),

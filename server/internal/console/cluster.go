@@ -32,7 +32,7 @@ type clusterPage struct {
 
 type collectorRow struct {
 	api.CollectorStatus
-	Counts []link // to the resources of each kind
+	Counts []link // resource count per kind, linked to the list of resources
 }
 
 func loadCluster(r *request) clusterPage {
@@ -73,7 +73,7 @@ type clusterResourcesPage struct {
 	HasNamespace bool
 	Columns      []string
 	Resources    api.Page[api.KubeResource]
-	NotCollected string // why the scope has no such resources
+	NotCollected string // why the inventory scope excludes the selected resources
 }
 
 func loadClusterResources(r *request) clusterResourcesPage {

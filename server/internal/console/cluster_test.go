@@ -10,7 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// joinCluster joins a cluster with a sample inventory, which it has not reported yet.
+// joinCluster joins a fake cluster that has a sample inventory. Call
+// reportInventory to send the inventory to the server.
 func joinCluster(sc *simcluster.Cluster, name string, approve bool) *fakekube.Agent {
 	a := fakekube.Join(sc.T, simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: name, AutoApprove: approve, Kubernetes: &api.KubernetesInstall{},
@@ -19,7 +20,7 @@ func joinCluster(sc *simcluster.Cluster, name string, approve bool) *fakekube.Ag
 	return a
 }
 
-func report(t *testing.T, a *fakekube.Agent) {
+func reportInventory(t *testing.T, a *fakekube.Agent) {
 	t.Helper()
 	if err := a.Report(t.Context()); err != nil {
 		t.Fatalf("Report() = %v", err)
@@ -43,10 +44,10 @@ func (a *actionTester) testClusters() {
 
 	const cluster, settings = "/clusters/prod", "/clusters/prod/settings"
 	agent := joinCluster(a.sc, "prod", false)
-	report(a.t, agent)
+	reportInventory(a.t, agent)
 	a.expectText("/connect/prod", "kubectl -n beckon logs deployment/beckon-kube-agent")
 	a.do("/nodes", "node/approve", "code="+agent.ApprovalCode)
-	report(a.t, agent)
+	reportInventory(a.t, agent)
 	a.expectText("/clusters", "prod Online Current v1.35.2 2 3 6")
 	a.do(cluster, "node/label", "set=env=prod")
 	a.expectText(cluster, "env=prod")
@@ -80,8 +81,8 @@ func TestClusterPages(t *testing.T) {
 		const hostile = "<script>`x`</script>"
 		agent, waiting := joinCluster(sc, "prod", true), joinCluster(sc, "waiting", false)
 		agent.Info.Version, agent.Resources[0].Status, waiting.Info.Release = hostile, hostile, "a; rm -rf ~"
-		report(t, agent)
-		report(t, waiting)
+		reportInventory(t, agent)
+		reportInventory(t, waiting)
 		admin := signIn(sc, sc.Token)
 		const resources = "/clusters/prod/resources"
 		for path, want := range map[string]string{
@@ -112,7 +113,7 @@ func TestClusterPages(t *testing.T) {
 		}
 
 		agent.Failing = map[api.Collector]string{api.CollectorPods: hostile}
-		report(t, agent)
+		reportInventory(t, agent)
 		admin.get("/").expect(http.StatusOK, "The inventory of prod is stale")
 		admin.get("/clusters/prod").expect(http.StatusOK, "Failing "+hostile)
 		admin.get(resources).expect(http.StatusOK, "The inventory may be out of date").

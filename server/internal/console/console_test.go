@@ -40,7 +40,7 @@ func TestPagesRespectScopes(t *testing.T) {
 		sc.DeployDefinition("payroll", api.AppDefinition{
 			Compose: `services: {web: {image: web, x-beckon: {routes: [{host: a.test, redirect: "http://b.test"}]}}}`,
 		})
-		report(t, joinCluster(sc, "prod", true))
+		reportInventory(t, joinCluster(sc, "prod", true))
 		createDatabase(sc, "orders")
 		simcluster.Must(sc, api.BackupDatabase, api.DatabaseActionRequest{Database: "orders"})
 		simcluster.Must(sc, api.ExportDatabase, api.ExportDatabaseRequest{DatabaseActionRequest: orders})
@@ -99,7 +99,7 @@ func TestEveryRouteIsDeniedAfterSignOut(t *testing.T) {
 		start := time.Now()
 		u.get("/live").expect(http.StatusOK, "data: refresh data: refresh")
 		if elapsed := time.Since(start); elapsed > 31*time.Second {
-			t.Errorf("the stream closed after %v, want within a token check of the sign-out at 25s", elapsed)
+			t.Errorf("the stream closed after %v, want it closed by the first token check after the sign-out at 25s", elapsed)
 		}
 
 		streams := []string{

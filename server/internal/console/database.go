@@ -39,7 +39,7 @@ func (h databaseHeader) filter() api.SubjectFilter { return api.SubjectFilter{Da
 type databasePage struct {
 	databaseHeader
 	Operation *operationView // the latest one, if any
-	Recovery  *api.Backup    // the newest usable backup of a database that is gone
+	Recovery  *api.Backup    // the backup to offer for a lost or removed database
 }
 
 func loadDatabase(r *request) databasePage {
@@ -49,7 +49,8 @@ func loadDatabase(r *request) databasePage {
 		p.Operation = new(describeOperation(r, latest[0]))
 	}
 	if p.Gone() {
-		// A safety backup holds data that an operator chose to replace.
+		// Prefer other kinds to a safety backup, which holds data that an
+		// operator chose to replace.
 		backups := restorableBackups(r, p.filter())
 		i := slices.IndexFunc(backups, func(b api.Backup) bool { return b.Kind != api.BackupSafety })
 		if len(backups) > 0 {
@@ -216,7 +217,7 @@ var databaseActions = map[string]anyAction{
 		label: "Rotate password", title: "Rotate the password of $database?", message: "Rotating the password",
 		help: "The old password stops working, and the linked apps are redeployed with the new one.",
 		prepare: func(r *request, d *dialog) {
-			if r.identity.Scope.Includes(api.ScopeAdmin) { // others may only generate one
+			if r.identity.Scope.Includes(api.ScopeAdmin) { // other scopes always get a generated password
 				d.Fields = []form.Field{passwordField}
 			}
 		},

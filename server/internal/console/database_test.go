@@ -19,8 +19,8 @@ func createDatabase(sc *simcluster.Cluster, name string) {
 	waitForAgents()
 }
 
-// operate is like do, but lets the operation finish and returns the page that the
-// action leads to.
+// operate is like do, but waits for the operation to finish and returns the
+// page that the action redirects to.
 func (a *actionTester) operate(page, action string, fields ...string) response {
 	a.t.Helper()
 	var result struct{ Location string }

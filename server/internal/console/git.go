@@ -81,7 +81,7 @@ func gitLoginAction(label, title, help, exampleURL string, first, second form.Fi
 			first, second,
 			{
 				Name: "apps", Label: "Apps that may use it", Placeholder: "Any app",
-				Help: "If this is empty, an existing credential for the URL keeps its limit.",
+				Help: "If this is empty, an existing credential for the URL keeps its list of apps.",
 			},
 		},
 		build: func(v *form.Values) api.PutGitCredentialRequest {

@@ -9,7 +9,7 @@ import (
 
 type imagesPage struct {
 	api.Page[api.Image]
-	Host string // of the registry, for docker push
+	Host string // registry host, for docker push
 }
 
 func loadImages(r *request) imagesPage {

@@ -37,7 +37,8 @@ func expiryStatus(expiresAt, now time.Time) status {
 	return statusOf(api.CertValid)
 }
 
-// certificateStatus classifies the certificate of a route that has reported one.
+// certificateStatus classifies a route's certificate. route.CertificateStatus
+// must not be nil.
 func certificateStatus(route api.RouteSummary, now time.Time) status {
 	switch c := route.CertificateStatus; {
 	case c.State == api.CertExpired:

@@ -31,7 +31,7 @@ type nodeHeader struct{ Node api.Node }
 
 func loadNodeHeader(r *request) nodeHeader {
 	n := get(r, api.GetNode, api.NodeRequest{Node: r.PathValue("node")})
-	if n.Kind == api.NodeKindKubernetes { // it has none of a machine's tabs
+	if n.Kind == api.NodeKindKubernetes { // a cluster has its own pages
 		r.err = redirectError("/clusters/" + url.PathEscape(r.PathValue("node")))
 	}
 	return nodeHeader{n}
@@ -41,7 +41,7 @@ type nodePage struct {
 	nodeHeader
 	Charts      []chart.Chart
 	Deployments api.Page[api.Deployment]
-	Drain       []api.NodeApp // apps that a draining node still has
+	Drain       []api.NodeApp // apps that remain on a draining node
 	Databases   []api.Database
 }
 
@@ -199,7 +199,8 @@ func targetNode(r *request) api.Node {
 	return get(r, api.GetNode, api.NodeRequest{Node: r.FormValue("node")})
 }
 
-// targetsCluster reports whether an action is for a cluster. Bulk actions never are.
+// targetsCluster reports whether an action is for a cluster. Clusters cannot be
+// selected for bulk actions.
 func targetsCluster(r *request) bool {
 	return len(r.Form["node"]) == 1 && targetNode(r).Kind == api.NodeKindKubernetes
 }

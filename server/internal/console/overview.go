@@ -128,7 +128,8 @@ func needsAttention(
 	for _, a := range alerts {
 		switch page := alertLink(a); {
 		case a.Kind == api.AlertNodeOffline, a.Kind == api.AlertDatabaseReadOnly, a.Kind == api.AlertInventoryStale:
-			// These are listed from the current state.
+			// The overview already lists these from node, database and cluster
+			// state.
 		case page != nil:
 			add(severityError, a.Summary, "Open the "+page.Label+" page to see the cause.", page.URL)
 		case a.App != "":

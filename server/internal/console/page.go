@@ -110,7 +110,8 @@ func newPage[T any](pattern, name, section string, load func(*request) T) page {
 	}}
 }
 
-// redirectError, stored in r.err, stops loading a page and opens this path instead.
+// redirectError is a path. Storing it in r.err stops loading the page and
+// redirects the browser to that path.
 type redirectError string
 
 func (e redirectError) Error() string { return "moved to " + string(e) }

@@ -13,8 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/console"
 )
 
-// Every page admits exactly the expected scopes. Actions are not tested here: they only
-// call the API with the user's session, which the server's TestRoutePermissions covers.
+// Every page allows exactly the expected scopes. Actions are not tested here:
+// they only call the API with the user's session, which the server's
+// TestRoutePermissions covers.
 func TestPagePermissions(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()

@@ -6,7 +6,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/kubeformat"
 )
 
-// recoveryPage compares the server's records with the nodes, typically after a restore.
+// recoveryPage compares the server's records with the nodes, typically after a
+// restore.
 type recoveryPage struct {
 	Fleet       api.Fleet
 	Differences api.Page[api.Difference]

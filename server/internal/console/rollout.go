@@ -40,7 +40,8 @@ func rolloutSubject(r api.Rollout) string {
 }
 
 // canRollBack reports whether there is anything to undo in an app's latest
-// revision. If it failed everywhere, the nodes already run the previous one.
+// revision. If the revision failed on every node, they already run the previous
+// revision.
 func canRollBack(app api.App) bool { return app.Revision > 1 && app.Status.FallbackRevision == 0 }
 
 func targetRollout(v *form.Values) api.ChangeRolloutRequest {

@@ -17,7 +17,8 @@ func showSignIn(r *request) error {
 	return renderPage(r, http.StatusOK, "sign-in", "", signInPage{OIDC: r.console.cfg.SignIn.OIDCEnabled()})
 }
 
-// showSignInLink does not use up the link, so that link previews are harmless.
+// showSignInLink asks the user to confirm a sign-in link. It does not consume
+// the link, so that link previews are harmless.
 func showSignInLink(r *request) error {
 	return renderPage(r, http.StatusOK, "sign-in", "", signInPage{Link: true})
 }

@@ -73,8 +73,8 @@ func instanceStatus(i api.Instance) status {
 	return statusOf(i.State)
 }
 
-// conditionText has the wording of each node condition when it is healthy and
-// unhealthy, and its subject for when it is unknown.
+// conditionText has the labels of each node condition. An unknown condition is
+// labeled with its subject, as in "Clock unknown".
 var conditionText = map[api.ConditionType]struct{ healthy, unhealthy, subject string }{
 	api.ConditionConnected:         {"Receives commands instantly", "No live connection", "Connection"},
 	api.ConditionConfig:            {"Settings applied", "Settings not applied", "Settings"},
@@ -163,7 +163,8 @@ func segments[S ~string](counts map[S]int, total int, order []S) (bar []segment)
 	return bar
 }
 
-// rolloutProgress leaves the share of pending nodes unfilled.
+// rolloutProgress returns a rollout's progress bar. Pending nodes are its
+// unfilled part.
 func rolloutProgress(r api.Rollout) []segment {
 	return segments(r.Counts, r.Nodes, []api.RolloutNodeState{
 		api.RolloutNodeSucceeded, api.RolloutNodeFailed, api.RolloutNodeUpdating,

@@ -40,7 +40,8 @@ func upgradeStatus(u api.NodeUpgrade) status {
 }
 
 // upgradeUnavailable explains why a node cannot be upgraded to any release. It
-// returns "" if it knows of no reason; the server decides when it plans an upgrade.
+// returns "" if it finds no reason. The server makes the final decision when it
+// plans an upgrade.
 func upgradeUnavailable(n api.Node) string {
 	tier := n.Tier
 	if n.Config != nil {

@@ -45,7 +45,8 @@ dialog?.addEventListener("close", () => {
 // A preview is valid only for the values that produced it.
 on("input", "[data-form]", (form) => $("[data-preview]", form)?.remove());
 
-// The second click of a double-click must not confirm effects that nobody has read.
+// The second click of a double-click must not confirm side effects that the
+// user has not read.
 on("click", "[data-form] button.primary", (_, event) => {
   if (event.detail > 1) event.preventDefault();
 });

@@ -10,7 +10,7 @@ const silenceTimeoutMs = 45_000; // the server sends a keepalive every 15 second
 const view = $("#log-lines");
 const filter = $("#log-filter");
 const positions = new Map(); // time of the last line by instance ID, most recently active last
-let lastNumber = 0; // of a build's lines
+let lastNumber = 0; // number of the last build log line received
 let complete = false; // the build has ended and all of its lines have arrived
 let controller;
 let paused = false;
@@ -47,7 +47,7 @@ async function follow() {
       }
       if (response.ok) await read(response);
     } catch {
-      // A network error or an abort. The status below reports the former.
+      // A network error or an abort. A network error is reported below.
     }
     if (signal.aborted) return;
     setStatus("Connection lost. Reconnecting…");
