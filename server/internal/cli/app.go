@@ -208,8 +208,9 @@ func appSource(spec api.AppSpec) string {
 }
 
 // currentDeployments returns the app's live deployments and the failures of its
-// latest revision. It reads one page for each state, so that healthy nodes cannot
-// crowd out the others, and reports whether there are more.
+// latest revision. It reads one page for each state, so that running
+// deployments cannot crowd out the other states. partial is true if any state
+// has more pages.
 func (inv *invocation) currentDeployments(
 	ctx context.Context, app api.App, node string,
 ) (_ []api.Deployment, partial bool, _ error) {

@@ -20,8 +20,9 @@ type appCommands struct {
 	Warnings []string                         `json:"warnings,omitempty"`
 }
 
-// operationTimeout is the default wait for services to stop or become ready.
-const operationTimeout = 5 * time.Minute
+// lifecycleTimeout is the default wait for services or a database to start,
+// stop or be removed.
+const lifecycleTimeout = 5 * time.Minute
 
 // lifecycleCommand returns "app start", "app stop" or "app restart".
 func lifecycleCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, api.AppCommands]) *urfave.Command {
@@ -32,7 +33,7 @@ func lifecycleCommand(name, usage string, e api.Endpoint[api.ChangeAppRequest, a
 		Description: `By default, this affects every service on all of the app's nodes, except one-time
 jobs that have completed.`,
 		ArgsUsage: "APP [SERVICE...]",
-		Flags: append(waitFlags(operationTimeout),
+		Flags: append(waitFlags(lifecycleTimeout),
 			&urfave.StringFlag{Name: "node", Usage: "Affect only the instances on `NODE`"}),
 		Action: apiAction(func(ctx context.Context, inv *invocation) error {
 			app, err := inv.nameArg()
@@ -55,7 +56,7 @@ func removeAppCommand() *urfave.Command {
 		Usage:       "Remove an app and its instances",
 		Description: "Volumes are kept by default. Deploying an app with the same name uses them again.",
 		ArgsUsage:   "APP",
-		Flags: append(waitFlags(operationTimeout),
+		Flags: append(waitFlags(lifecycleTimeout),
 			&urfave.BoolFlag{Name: "volumes", Usage: "Also delete the app's volumes and their data"}),
 		Action: apiAction(removeApp),
 	}

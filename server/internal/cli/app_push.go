@@ -78,7 +78,7 @@ func (inv *invocation) specForPush(app string, current api.AppSpec, archive *api
 		service = current.Clone().Services[name]
 	}
 	service.Archive = archive
-	if err := inv.applySpecFlags(&service); err != nil {
+	if err := inv.applyServiceFlags(&service); err != nil {
 		return api.AppSpec{}, err
 	}
 	if len(service.Command) == 0 {

@@ -125,7 +125,7 @@ func (inv *invocation) definitionFromFlags(app string) (def api.AppDefinition, e
 	case archive != "":
 		service.Archive = &api.Archive{FileID: archive}
 	}
-	if err := inv.applySpecFlags(&service); err != nil {
+	if err := inv.applyServiceFlags(&service); err != nil {
 		return def, err
 	}
 	volumes := map[string]api.VolumeSpec{}

@@ -139,7 +139,7 @@ func exportApp(ctx context.Context, inv *invocation) error {
 // request that follows reports them.
 func (inv *invocation) warnIfLatestRevisionFailed(ctx context.Context) {
 	if res, err := inv.fetchAppFromArg(ctx); err == nil && res.Value.Status.FallbackRevision > 0 {
-		inv.warn(fmt.Sprintf("revision %d failed, so this spec is not deployed; for the one that is, add: --revision %d",
+		inv.warn(fmt.Sprintf("revision %d failed, so this spec is not deployed; for the deployed spec, add: --revision %d",
 			res.Value.Revision, res.Value.Status.FallbackRevision))
 	}
 }

@@ -178,7 +178,7 @@ func (inv *invocation) unsuccessfulCommands(
 // batchStopped reports whether the batch has finished or paused.
 func batchStopped(b api.Batch) bool { return b.State != api.BatchRunning || b.PausedByRestore }
 
-// batchState returns the batch's state, and whether a restore has paused it.
+// batchState returns the batch's state, or "paused after a restore".
 func batchState(b api.Batch) string {
 	if b.PausedByRestore {
 		return "paused after a restore"

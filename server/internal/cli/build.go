@@ -77,7 +77,7 @@ func (inv *invocation) fetchBuildFromArg(ctx context.Context) (b withRawJSON[api
 	return call(ctx, inv, api.GetBuild, api.BuildRequest{ID: id})
 }
 
-// latestBuild returns nil if the app has no builds.
+// latestBuild returns an app's newest build, or nil if it has none.
 func (inv *invocation) latestBuild(ctx context.Context, app string) (*api.Build, error) {
 	res, err := call(ctx, inv, api.ListBuilds, api.ListBuildsRequest{PageRequest: api.PageRequest{Limit: 1}, App: app})
 	if err != nil || len(res.Value.Items) == 0 {

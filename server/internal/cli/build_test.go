@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func buildIn(state api.BuildState, tasks ...api.BuildTask) api.Build {
+func buildWithState(state api.BuildState, tasks ...api.BuildTask) api.Build {
 	return api.Build{ID: "bld_1", App: "web", State: state, Tasks: tasks}
 }
 
@@ -29,16 +29,16 @@ func buildLog(first int64, complete bool, texts ...string) api.BuildLog {
 // newBuildServer returns a server on which each deploy starts a build.
 func newBuildServer(t *testing.T) *fakeServer {
 	f := newDeployServer(t)
-	stub(f, api.DeployApp, api.DeployAppResponse{Build: new(buildIn(api.BuildQueued))})
+	stub(f, api.DeployApp, api.DeployAppResponse{Build: new(buildWithState(api.BuildQueued))})
 	stub(f, api.GetApp, api.App{Name: "web", Revision: 3})
 	return f
 }
 
 func TestDeployFollowsBuildAcrossDroppedConnection(t *testing.T) {
 	f := newBuildServer(t)
-	done := buildIn(api.BuildSucceeded)
+	done := buildWithState(api.BuildSucceeded)
 	done.Revision, done.RolloutID, done.Warnings = 4, "rol_1", []string{"version: ignored"}
-	queued := buildIn(api.BuildRunning, api.BuildTask{ID: "t", Service: "web", State: api.BuildQueued, Message: "busy"})
+	queued := buildWithState(api.BuildRunning, api.BuildTask{ID: "t", Service: "web", State: api.BuildQueued, Message: "busy"})
 	stub(f, api.GetBuild, queued, done)
 	drop := func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -63,7 +63,7 @@ func TestDeployFollowsBuildAcrossDroppedConnection(t *testing.T) {
 }
 
 func TestFailedBuildShowsFailingLinesOnce(t *testing.T) {
-	failed := buildIn(api.BuildFailed,
+	failed := buildWithState(api.BuildFailed,
 		api.BuildTask{ID: "t", Service: "web", State: api.BuildFailed, FailureLog: []string{"no such file"}})
 	failed.Message = "web: exit code 1"
 	f := newBuildServer(t)

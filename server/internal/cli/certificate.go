@@ -30,7 +30,7 @@ func certificateCommand() *urfave.Command {
 		Name:  "certificate",
 		Usage: "Manage your own TLS certificates for routes",
 		Description: `A route uses an uploaded certificate by naming it in its "certificate" field. Other
-HTTPS routes get theirs automatically; see "beckon route list".`,
+HTTPS routes get certificates automatically; see "beckon route list".`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "put",

@@ -161,7 +161,9 @@ func (inv *invocation) warnAboutInventory(c api.Cluster) {
 	}
 }
 
-// suggestHigherTier explains why raising access.tier in Helm had no effect.
+// suggestHigherTier prints a hint if the Helm release allows a higher tier than
+// the cluster uses. Raising access.tier in Helm does not raise the tier by
+// itself.
 func (inv *invocation) suggestHigherTier(c api.Cluster) {
 	if c.Status == api.StatusActive && c.MaxTier > c.Scope.Tier {
 		inv.infof("the Helm release allows tier %d; to use it, run: beckon cluster update %s --tier %[1]d",

@@ -46,15 +46,15 @@ to it can connect, and they are placed on the same node.`,
 			databases.command(),
 			{Name: "show", Usage: "Show a database", ArgsUsage: "DATABASE", Action: databaseAction(showDatabase)},
 			databaseOperationCommand("start", "Start a stopped database, or retry creating a failed one",
-				api.StartDatabase, waitFlags(operationTimeout)),
+				api.StartDatabase, waitFlags(lifecycleTimeout)),
 			databaseOperationCommand("stop", "Stop a database, keeping its data",
-				api.StopDatabase, waitFlags(operationTimeout)),
+				api.StopDatabase, waitFlags(lifecycleTimeout)),
 			updateDatabaseCommand(),
 			{
 				Name:      "rotate-password",
 				Usage:     "Change a database's password and redeploy the linked apps",
 				ArgsUsage: "DATABASE",
-				Flags:     append(waitFlags(operationTimeout), passwordFlag()),
+				Flags:     append(waitFlags(lifecycleTimeout), passwordFlag()),
 				Action:    databaseAction(rotateDatabasePassword),
 			},
 			databaseLogsCommand(),
@@ -224,7 +224,7 @@ func updateDatabaseCommand() *urfave.Command {
 		Name:      "update",
 		Usage:     "Change a database's limits or allowed apps",
 		ArgsUsage: "DATABASE",
-		Flags:     slices.Concat(settings, waitFlags(operationTimeout)),
+		Flags:     slices.Concat(settings, waitFlags(lifecycleTimeout)),
 		Action: databaseAction(func(ctx context.Context, inv *invocation, name string) error {
 			if !inv.anySet(settings) {
 				return cmdline.Usagef("nothing to change; specify --storage, --memory or --allow")

@@ -32,7 +32,8 @@ func databaseBackupsCommand() *urfave.Command {
 	c := backups.commandWithArgs("backups", "DATABASE")
 	c.Description = "The list includes the backups of removed databases that had the same name."
 	c.Action = databaseAction(func(ctx context.Context, inv *invocation, name string) error {
-		// Backups can outlast their database, so check that it exists only if it has no backups.
+		// Backups can outlast their database, so a missing database is an error
+		// only if there are no backups.
 		page, err := backups.collect(ctx, inv, "", 1)
 		if err == nil && len(page.Items) == 0 {
 			_, err = call(ctx, inv, api.GetDatabase, api.DatabaseRequest{Database: name})
@@ -278,8 +279,8 @@ func (p pipeWriter) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// writeOutputFile atomically creates a file with mode 0600 from what write writes.
-// It replaces an existing file only with --replace.
+// writeOutputFile atomically creates a file with mode 0600 and calls write to
+// fill it. It replaces an existing file only with --replace.
 func (inv *invocation) writeOutputFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return cmdline.Usagef("%s already exists and is not a regular file", path)

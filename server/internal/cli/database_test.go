@@ -21,7 +21,9 @@ func ordersOperation(kind api.OperationKind, state api.OperationState) api.Opera
 	return api.Operation{ID: "op_1", Kind: kind, State: state, Subject: ordersSubject, BackupID: "bk_1"}
 }
 
-func started(op api.Operation) api.OperationResponse { return api.OperationResponse{Operation: op} }
+func operationResponse(op api.Operation) api.OperationResponse {
+	return api.OperationResponse{Operation: op}
+}
 
 func ordersBackup(copyStep *api.BackupStep) api.Backup {
 	return api.Backup{
@@ -60,7 +62,7 @@ func TestOperationOutcomes(t *testing.T) {
 		first := ordersOperation(api.OperationRestore, api.OperationPending)
 		last := ordersOperation(api.OperationRestore, tt.state)
 		first.WaitingOn, last.Error, last.SafetyBackupID = "node web-1, offline", "reason", "bk_2"
-		stub(f, api.RestoreDatabase, started(first))
+		stub(f, api.RestoreDatabase, operationResponse(first))
 		stub(f, api.GetOperation, last)
 		code, out, errOut := f.run("db restore orders latest " + tt.flags)
 		checkOutput(t, string(tt.state)+tt.flags, code, out, errOut, tt.code, tt.out, tt.errOut)
@@ -98,7 +100,7 @@ func TestBackupReportsOffNodeCopy(t *testing.T) {
 			"hint: the operation continues in the background; check with: beckon backup show bk_1")},
 	} {
 		f := newFakeServer(t)
-		stub(f, api.BackupDatabase, started(ordersOperation(api.OperationBackup, api.OperationSucceeded)))
+		stub(f, api.BackupDatabase, operationResponse(ordersOperation(api.OperationBackup, api.OperationSucceeded)))
 		stub(f, api.GetBackup, ordersBackup(&api.BackupStep{State: api.BackupPending}), ordersBackup(&tt.step))
 		code, out, errOut := f.run("db backup orders " + tt.flags)
 		checkOutput(t, string(tt.step.State)+tt.flags, code, out, errOut, tt.code, stored+tt.out, tt.errOut)
@@ -117,7 +119,7 @@ func TestBackupReportsOffNodeCopy(t *testing.T) {
 
 func TestDatabaseAndBackupRequests(t *testing.T) {
 	f := newFakeServer(t)
-	done := started(ordersOperation(api.OperationUpdate, api.OperationSucceeded))
+	done := operationResponse(ordersOperation(api.OperationUpdate, api.OperationSucceeded))
 	stub(f, api.CreateDatabase, done)
 	stub(f, api.UpdateDatabase, done)
 	stub(f, api.StartDatabase, done)
@@ -207,7 +209,7 @@ func TestCreateFromLatestRestorableBackup(t *testing.T) {
 		{ID: "bk_3", State: api.BackupSucceeded, Kind: api.BackupSafety, OnNode: true},
 		lost, copied,
 	}}, api.Page[api.Backup]{Items: []api.Backup{lost}})
-	stub(f, api.CreateDatabase, started(ordersOperation(api.OperationCreate, api.OperationSucceeded)))
+	stub(f, api.CreateDatabase, operationResponse(ordersOperation(api.OperationCreate, api.OperationSucceeded)))
 	_, out, errOut := f.run("db create orders --from-backup old:latest")
 	checkContains(t, lines(f.requests...), "database=old", `"from_backup":"bk_1"`)
 	checkContains(t, out+errOut, "created on node web-1 from backup bk_1",
@@ -261,7 +263,7 @@ func TestImportReportsFailingLine(t *testing.T) {
 	f := newFakeServer(t)
 	op := ordersOperation(api.OperationImport, api.OperationFailed)
 	op.Error, op.Import = "ERROR: syntax error", &api.ImportSummary{ErrorLine: 42}
-	stub(f, api.ImportDatabase, started(op))
+	stub(f, api.ImportDatabase, operationResponse(op))
 	code, out, errOut := f.run("db import orders https://example.com/dump")
 	checkOutput(t, "db import", code, out, errOut, 1, "",
 		"beckon: import into database orders failed: line 42: ERROR: syntax error\n")
@@ -272,7 +274,7 @@ func TestExportWritesOnlyVerifiedFiles(t *testing.T) {
 	op := ordersOperation(api.OperationExport, api.OperationSucceeded)
 	op.TransferID = "xfr_1"
 	sum := sha256.Sum256([]byte("dump"))
-	stub(f, api.ExportDatabase, started(op))
+	stub(f, api.ExportDatabase, operationResponse(op))
 	stub(f, api.GetTransfer, api.Transfer{
 		ID: "xfr_1", SizeBytes: 4, Complete: true, SHA256: hex.EncodeToString(sum[:]),
 	})

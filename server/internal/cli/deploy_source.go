@@ -112,7 +112,7 @@ func (inv *invocation) loadGit(ctx context.Context, url string) (app string, def
 	if err := inv.applyPlacementAndRolloutFlags(ctx, app, &def); err != nil {
 		return "", def, err
 	}
-	// A URL that contains a token is refused before it is sent.
+	// A URL that contains a token is rejected before it is sent.
 	return app, def, api.DeployAppRequest{App: app, AppDefinition: def}.Validate()
 }
 
@@ -156,7 +156,7 @@ func (inv *invocation) loadBuild(ctx context.Context, source string) (app string
 		project.Contexts = map[string]string{name: dir}
 	}
 	service.Image, service.PullPolicy, service.Build = "", "", build
-	if err := errors.Join(inv.applyBuildFlags(build), inv.applySpecFlags(&service)); err != nil {
+	if err := errors.Join(inv.applyBuildFlags(build), inv.applyServiceFlags(&service)); err != nil {
 		return "", def, err
 	}
 	spec.Services[name], spec.Source = service, nil

@@ -88,7 +88,7 @@ func (r *deployResult) awaitBuild(ctx context.Context, inv *invocation, limit *w
 		inv.infof("%s", buildHint(r.Build.ID))
 	case inv.IsSet("timeout"):
 		err = inv.followBuild(ctx, follower, *limit)
-	default: // Builds have their own time limits, so the default applies to the rollout.
+	default: // Builds have their own time limits, so the default --timeout covers only the rollout.
 		err = inv.followBuild(ctx, follower, waitLimit{})
 		limit.deadline = time.Now().Add(limit.timeout)
 	}

@@ -32,7 +32,7 @@ on its own until you run "beckon fleet resume".`,
 
 func fleetDiffCommand() *urfave.Command {
 	differences := list[api.ListDifferencesRequest, api.Difference]{
-		usage:    "List where nodes differ from the desired state, and what the server will do",
+		usage:    "List differences from the desired state and the server's planned actions",
 		endpoint: api.ListDifferences,
 		request: func(_ *invocation, pageReq api.PageRequest) api.ListDifferencesRequest {
 			return api.ListDifferencesRequest{PageRequest: pageReq}
@@ -70,8 +70,9 @@ func fleetDiffCommand() *urfave.Command {
 	return c
 }
 
-// warnAboutRestoredScopes lists the scope of every active cluster. The server cannot
-// determine which ones differ, because agents do not report their previous scope.
+// warnAboutRestoredScopes lists the scope of every active cluster. The server
+// cannot determine which scopes the restore changed, because agents do not
+// report their previous scope.
 func warnAboutRestoredScopes(ctx context.Context, inv *invocation) error {
 	for req := (api.ListClustersRequest{Joined: true}); ; {
 		res, err := call(ctx, inv, api.ListClusters, req)

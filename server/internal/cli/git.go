@@ -29,7 +29,7 @@ func gitCommand() *urfave.Command {
 		Name:  "git",
 		Usage: "Manage credentials for private git repositories",
 		Description: `The server stores each credential encrypted and fetches repositories itself, so nodes
-never receive one. Use a token or deploy key that can only read.`,
+never receive credentials. Use a read-only token or deploy key.`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "login",

@@ -17,7 +17,7 @@ type list[Req, T any] struct {
 	flags        []urfave.Flag
 	endpoint     api.Endpoint[Req, api.Page[T]]
 	request      func(inv *invocation, pageReq api.PageRequest) Req
-	header       string // column names separated by " | "; those that no row has are omitted
+	header       string // column names separated by " | "; trailing columns that no row has are omitted
 	row          func(inv *invocation, item T) []string
 	emptyMessage string // shown when there are no items
 }

@@ -125,7 +125,8 @@ func (inv *invocation) meshTunnels(
 	return page.Items, err
 }
 
-// worstTunnels returns enough tunnels to fill a table, without listing all of them.
+// worstTunnels returns up to maxMeshRows tunnels, unreachable ones first,
+// without fetching the whole list.
 func (inv *invocation) worstTunnels(ctx context.Context) (worst []withRawJSON[api.MeshTunnel], _ error) {
 	for _, state := range []api.PeerState{api.PeerUnreachable, api.PeerConnecting, api.PeerConnected} {
 		tunnels, err := inv.meshTunnels(ctx, "", state, maxMeshRows-len(worst))

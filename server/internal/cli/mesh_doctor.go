@@ -35,7 +35,8 @@ func (inv *invocation) meshFindings(ctx context.Context, name string) ([]api.Fin
 	return []api.Finding{meshSettingsFinding(mesh.Value), tunnelsFinding(mesh.Value, values(tunnels))}, nil
 }
 
-// meshSettingsFinding ignores the node's health, which the agent's own checks cover.
+// meshSettingsFinding checks that the node has applied its mesh settings. It
+// ignores the node's health, which the agent's own checks cover.
 func meshSettingsFinding(n api.NodeMesh) api.Finding {
 	f := api.Finding{
 		Check: "mesh settings", Status: api.FindingOK, Message: "the node has confirmed its settings and peers",
@@ -49,8 +50,9 @@ func meshSettingsFinding(n api.NodeMesh) api.Finding {
 	return f
 }
 
-// tunnelsFinding fails if every tunnel is unreachable. It is only a warning if
-// some are, because the cause is then probably at the other end.
+// tunnelsFinding returns a failure if every tunnel is unreachable. If only some
+// are, it returns a warning, because the cause is then probably at the other
+// end.
 func tunnelsFinding(n api.NodeMesh, tunnels []api.MeshTunnel) api.Finding {
 	f := api.Finding{Check: "mesh tunnels", Status: api.FindingWarning, Message: formatTunnelCounts(tunnels)}
 	sortTunnels(tunnels)

@@ -25,18 +25,18 @@ type componentUpdate interface {
 
 // componentStatus is the progress of a [componentUpdate].
 type componentStatus struct {
-	name       string // in messages, such as "the proxy"
-	capability string // that the agent needs
-	enabled    bool   // in the new settings
+	name       string // used in messages, such as "the proxy"
+	capability string // capability that the agent must have
+	enabled    bool   // the new settings enable the component
 	settled    bool   // the node has applied the settings or failed to, and the component is not starting
 	failed     bool   // implies settled
 	message    string // why it failed
 }
 
 // updateComponents saves updates in order, waits for the node and prints the
-// outcome. JSON output is that of primary, which is one of updates. It stores any
-// agent settings first, because they may raise the tier to the one that a
-// component requires.
+// outcome. The JSON output is the result of primary, which must be in updates.
+// Agent settings are saved first, because they may raise the node's tier to the
+// level that a component requires.
 func (inv *invocation) updateComponents(
 	ctx context.Context, name string, primary componentUpdate, updates ...componentUpdate,
 ) error {
@@ -94,7 +94,7 @@ func (inv *invocation) awaitComponents(
 		inv.warn("the settings are saved, but changes are paused after a restore; allow them with: beckon fleet resume")
 		return nil
 	case n.Status != api.StatusActive:
-		inv.warn("node " + name + " is not active yet; it applies the settings once it is")
+		inv.warn("node " + name + " is not active yet; it applies the settings when it becomes active")
 		return nil
 	case n.Presence == api.Offline:
 		inv.warn("node " + name + " is offline; it applies the settings when it reconnects")

@@ -123,7 +123,8 @@ func newMeshUpdate(ctx context.Context, inv *invocation, name string) (*meshUpda
 	return u, nil
 }
 
-// checkNoGatewayHasLabels prevents a forgotten flag from giving a new gateway the
+// checkNoGatewayHasLabels returns an error if any gateway is limited by labels.
+// This prevents a forgotten --mesh-gateway-label from giving a new gateway the
 // routes and certificate keys of every site.
 func (inv *invocation) checkNoGatewayHasLabels(ctx context.Context) error {
 	nodes, err := inv.meshNodes(ctx, "")
@@ -172,7 +173,7 @@ func (u *meshUpdate) printHints(ctx context.Context) {
 	inv, name := u.inv, u.inv.Args().First()
 	if labels := u.previous.GatewayLabels; len(labels) > 0 && !u.settings.Gateway {
 		inv.warn("the gateway labels (" + formatPairs(labels, ", ") + ") were cleared; " +
-			"pass them again if you restore the role")
+			"pass them again if the node becomes a gateway")
 	}
 	if !u.settings.Enabled {
 		if !inv.IsSet("mesh") {

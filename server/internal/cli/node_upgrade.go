@@ -28,7 +28,7 @@ func upgradeNodesCommand() *urfave.Command {
 The version must be in "beckon release list", and may be older than the current one.
 
 A node on which the new version fails returns to the previous one, and the rollout
-pauses. A node that is offline upgrades when it returns. The exit code is nonzero if the
+pauses. An offline node upgrades when it reconnects. The exit code is nonzero if the
 rollout pauses or a node fails.`,
 		ArgsUsage: "[NODE...]",
 		Flags: slices.Concat([]urfave.Flag{
@@ -131,8 +131,8 @@ func (inv *invocation) reportUpgradingNodes(ctx context.Context, r api.Rollout) 
 	}
 }
 
-// upgradeHint returns the hint for an agent rollout where it differs from that for
-// an app, and "" otherwise.
+// upgradeHint returns a hint that is specific to an agent rollout, or "" if the
+// general hint of [rolloutHint] applies.
 func upgradeHint(r api.Rollout) string {
 	switch {
 	case r.Kind != api.RolloutOfAgent || r.NeedsFleetResume:

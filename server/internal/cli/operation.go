@@ -201,7 +201,8 @@ func (inv *invocation) waitForOperation(
 	}
 }
 
-// operationWording holds the noun and the past participle of each operation kind.
+// operationWording holds the noun for each operation kind and the phrase that
+// reports its success.
 var operationWording = map[api.OperationKind]struct{ noun, done string }{
 	api.OperationCreate:         {"creation", "created"},
 	api.OperationUpdate:         {"update", "updated"},

@@ -40,7 +40,7 @@ func orphanCommand() *urfave.Command {
 		Name:  "orphan",
 		Usage: "Manage app containers and processes that the server has no record of",
 		Description: `Orphans appear when the server is restored from a backup, because instances deployed
-after the backup keep running. They are left alone until you adopt or remove them.`,
+after the backup keep running. They are unmanaged until you adopt or remove them.`,
 		Subcommands: []*urfave.Command{
 			orphans.command(),
 			{
@@ -55,7 +55,7 @@ there is none, the app is created from the revision that the node runs.`,
 				Name:      "remove",
 				Usage:     "Stop and remove an orphan, keeping its volumes",
 				ArgsUsage: "ORPHAN",
-				Flags:     waitFlags(operationTimeout),
+				Flags:     waitFlags(lifecycleTimeout),
 				Action:    apiAction(removeOrphan),
 			},
 		},

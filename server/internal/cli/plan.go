@@ -27,7 +27,7 @@ func (inv *invocation) showPlan(ctx context.Context, req api.PlanAppRequest) (ap
 	inv.warn(plan.Warnings...)
 	if !inv.Bool("dry-run") {
 		inv.infof("%s\n", formatPlan(req.App, plan))
-		if plan.RemovedCount > 0 { // already listed, so do not print the deploy's warning too
+		if plan.RemovedCount > 0 { // the plan lists these nodes, so suppress the deploy's warning
 			inv.warnings = append(inv.warnings, plan.RemovalWarning())
 		}
 		return plan, nil
@@ -50,7 +50,7 @@ func formatPlan(app string, plan api.Plan) string {
 		action, image := string(s.Action), shortenDigest(s.Image)
 		if s.Build {
 			image = "built from source"
-			if s.Action == api.ServiceUnchanged { // not known until the image exists
+			if s.Action == api.ServiceUnchanged { // the action is unknown until the image is built
 				action = "build"
 			}
 		}
@@ -79,15 +79,15 @@ func formatPlan(app string, plan api.Plan) string {
 	return strings.TrimSpace(formatList(title+" on "+formatNodes(plan.Nodes, plan.NodeCount), services) +
 		formatList("Rollout", policy) +
 		formatList("Nodes that lose the app after the rollout (volumes are kept)", removed) +
-		formatList("Changes", formatChanges(changesToExisting(plan))) +
+		formatList("Changes", formatChanges(changesToExistingServices(plan))) +
 		formatList("Routes", routes) +
 		formatList("Public ports", ports) +
 		formatList(hostAccessHeading, plan.HostAccess))
 }
 
-// changesToExisting returns the plan's changes, without the individual settings of
+// changesToExistingServices returns the plan's changes, without the individual settings of
 // services and routes that are created or removed as a whole.
-func changesToExisting(plan api.Plan) []api.Change {
+func changesToExistingServices(plan api.Plan) []api.Change {
 	return slices.DeleteFunc(slices.Clone(plan.Changes), func(c api.Change) bool {
 		return slices.ContainsFunc(plan.Services, func(s api.ServicePlan) bool {
 			whole := s.Action == api.ServiceCreate && c.Op == "add" || s.Action == api.ServiceRemove && c.Op == "remove"

@@ -30,7 +30,7 @@ func registryCommand() *urfave.Command {
 		Name:  "registry",
 		Usage: "Manage credentials for private image registries",
 		Description: `The server stores each credential encrypted and sends it to the nodes that deploy an
-image from that registry. Use a token that can only pull.`,
+image from that registry. Use a read-only token.`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:  "login",

@@ -21,8 +21,9 @@ const (
 
 type noRetryKey struct{}
 
-// withoutRetries returns a context in which [invocation.retry] makes one attempt. It
-// is for callers that retry by themselves or can do without the response.
+// withoutRetries returns a context in which [invocation.retry] makes one
+// attempt. It is for callers that have their own retry loop or for which the
+// response is optional.
 func withoutRetries(ctx context.Context) context.Context {
 	return context.WithValue(ctx, noRetryKey{}, true)
 }

@@ -110,13 +110,13 @@ func (inv *invocation) printAppRoutes(ctx context.Context, app, node string) err
 func (inv *invocation) printRouteURLs(ctx context.Context, app string) error {
 	var rows [][]string
 	for _, r := range inv.appRoutes(ctx, app, "") {
-		rows = append(rows, []string{r.URL, deployedTarget(r)})
+		rows = append(rows, []string{r.URL, routeTargetWithError(r)})
 	}
 	return printSection(inv, "URL | TARGET", rows)
 }
 
-// deployedTarget is like routeTarget, but appends the error of a failed route.
-func deployedTarget(r api.RouteSummary) string {
+// routeTargetWithError is like routeTarget, but appends the error of a failed route.
+func routeTargetWithError(r api.RouteSummary) string {
 	if r.State == api.RouteFailed {
 		return routeTarget(r) + " (failed: " + r.Message + ")"
 	}

@@ -68,8 +68,8 @@ func TestDeployMarksOnlyFailedRoutes(t *testing.T) {
 	for state, want := range map[api.RouteState]string{
 		api.RoutePending: "web:80", api.RouteUnavailable: "web:80", api.RouteFailed: "web:80 (failed: reason)",
 	} {
-		if got := deployedTarget(api.RouteSummary{AppRoute: route, State: state, Message: "reason"}); got != want {
-			t.Errorf("deployedTarget(%s) = %q, want %q", state, got, want)
+		if got := routeTargetWithError(api.RouteSummary{AppRoute: route, State: state, Message: "reason"}); got != want {
+			t.Errorf("routeTargetWithError(%s) = %q, want %q", state, got, want)
 		}
 	}
 }

@@ -64,7 +64,7 @@ database. Apps receive them as environment variables.`,
 older copies of the database, so also change any secrets that they contain.
 
 This also replaces the secret key file, except on servers that use PostgreSQL with
---storage. To replace it on those, first generate a key with "openssl rand -base64 32"
+--storage. To replace the file there, first generate a key with "openssl rand -base64 32"
 and add it as the first line of the file on every server.`,
 			},
 		},

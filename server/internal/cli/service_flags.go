@@ -17,7 +17,7 @@ func specFlags(commandUsage string) []urfave.Flag {
 	return append(serviceFlags(commandUsage), placementFlags()...)
 }
 
-// serviceFlags returns the flags that [invocation.applySpecFlags] reads.
+// serviceFlags returns the flags that [invocation.applyServiceFlags] reads.
 func serviceFlags(commandUsage string) []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{
@@ -74,8 +74,8 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 	}
 }
 
-// applySpecFlags overwrites the fields of s whose flags are set.
-func (inv *invocation) applySpecFlags(s *api.Service) (err error) {
+// applyServiceFlags overwrites the fields of s whose flags are set.
+func (inv *invocation) applyServiceFlags(s *api.Service) (err error) {
 	if inv.IsSet("command") || inv.IsSet("arg") {
 		if s.Command, err = inv.commandArgs(); err != nil {
 			return err

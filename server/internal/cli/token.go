@@ -101,7 +101,8 @@ func helmFlags() []urfave.Flag {
 	}
 }
 
-// kubernetesInstall returns nil if the token is for a machine.
+// kubernetesInstall returns the Helm settings from the flags, or nil if the
+// token is for a machine.
 func (inv *invocation) kubernetesInstall() (*api.KubernetesInstall, error) {
 	if !inv.Bool("kubernetes") {
 		if inv.anySet(helmFlags()) {
@@ -167,10 +168,10 @@ func printInstallCommand(inv *invocation, t api.CreatedJoinToken) error {
 		inv.infof("")
 	}
 	if t.AutoApprove {
-		inv.infof("The machine will join as %s. Check its status with: beckon node list", joinsAs(inv, t))
+		inv.infof("The machine will join as %s. Check its status with: beckon node list", futureNodeName(inv, t))
 		return nil
 	}
-	inv.infof("The machine will join as %s and print an approval code. Approve it with:", joinsAs(inv, t))
+	inv.infof("The machine will join as %s and print an approval code. Approve it with:", futureNodeName(inv, t))
 	inv.infof("  %s", approveCommand(inv, t))
 	return nil
 }
@@ -187,25 +188,25 @@ func printHelmCommand(inv *invocation, t api.CreatedJoinToken) error {
 	}
 	inv.infof("")
 	if t.AutoApprove {
-		inv.infof("The cluster will join as %s. Check its status with: beckon cluster list", joinsAs(inv, t))
+		inv.infof("The cluster will join as %s. Check its status with: beckon cluster list", futureNodeName(inv, t))
 		return nil
 	}
 	inv.infof("The cluster will join as %s. Read the approval code in the agent's log, then approve it:",
-		joinsAs(inv, t))
+		futureNodeName(inv, t))
 	inv.infof("  %s", kubeformat.LogsCommand(t.Kubernetes.Namespace, t.Kubernetes.Release))
 	inv.infof("  %s", approveCommand(inv, t))
 	return nil
 }
 
-func joinsAs(inv *invocation, t api.CreatedJoinToken) string {
+func futureNodeName(inv *invocation, t api.CreatedJoinToken) string {
 	if replaced := inv.String("replaces"); replaced != "" && inv.String("name") == "" {
 		return "the replacement for " + replaced // t.Node is only a placeholder
 	}
 	return nameWithID(t.Node, t.NodeID)
 }
 
-// approveCommand uses the ID if --name is not set, because the node is then renamed
-// when it joins.
+// approveCommand returns the command that approves the node. It uses the ID if
+// --name is not set, because the node is then renamed when it joins.
 func approveCommand(inv *invocation, t api.CreatedJoinToken) string {
 	return "beckon node approve " + cmp.Or(inv.String("name"), t.NodeID) + " --code CODE"
 }

@@ -46,7 +46,7 @@ than one node has the volume, --node or --all-nodes is required.`,
 				Flags: append([]urfave.Flag{
 					&urfave.StringFlag{Name: "node", Usage: "Delete the volume on `NODE`"},
 					&urfave.BoolFlag{Name: "all-nodes", Usage: "Delete the volume on every node that has it"},
-				}, waitFlags(operationTimeout)...),
+				}, waitFlags(lifecycleTimeout)...),
 				Action: apiAction(removeVolume),
 			},
 		},

@@ -11,10 +11,11 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 )
 
-// maxOverloadRetries is how often a request is repeated before the error is reported.
+// maxOverloadRetries is how many times a request is retried before the error is
+// reported.
 const maxOverloadRetries = 5
 
-// overloadRetrier repeats requests that failed with [api.Overloaded], after the
+// overloadRetrier retries requests that failed with [api.Overloaded], after the
 // delay in Retry-After. That is safe for every method, because the server has not
 // processed them.
 type overloadRetrier struct{ next http.RoundTripper }

@@ -81,8 +81,8 @@ func Resolve(c *urfave.Context) (Target, error) {
 	return Target{saved, name}, err
 }
 
-// EnvPin returns the CA pin that overrides the one saved for a server: the value of
-// [PinEnv], unless [URLEnv] shows that it is meant for another server.
+// EnvPin returns the value of [PinEnv], which overrides a server's saved CA
+// pin. It returns "" if [URLEnv] names a different server.
 func EnvPin(serverURL string) string {
 	if address := os.Getenv(URLEnv); address != "" && strings.TrimRight(address, "/") != serverURL {
 		return ""

@@ -68,8 +68,8 @@ func (f *Follower) Poll(ctx context.Context, wait api.Wait) (done bool, err erro
 		}
 		log, err := client.Call(ctx, f.client, api.GetBuildLog, req)
 		if err == nil {
-			// Reading the build second ensures that it lists the tasks of these
-			// lines, and that it has ended if the log is complete.
+			// Fetch the build after the log, so that the build lists the tasks
+			// of these lines and has ended if the log is complete.
 			err = f.refresh(ctx, 0)
 		}
 		if err == nil {
@@ -143,7 +143,8 @@ func Label(build api.Build, service, platform string) string {
 }
 
 // Format makes the output of a build safe to print. It removes control sequences,
-// and starts every line with label so that none can pass for a message of the CLI.
+// and starts every line with label so that no line can be mistaken for a CLI
+// message.
 func Format(label, text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {

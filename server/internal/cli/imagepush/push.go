@@ -52,20 +52,20 @@ type Pusher struct {
 }
 
 // New returns a Pusher after checking that the token of c can push to the
-// destination, so that a refusal does not wait for the image to be exported.
+// destination, so that a permission error is reported before the slow image export.
 func New(ctx context.Context, c *client.Client, to Destination, progress Progress) (*Pusher, error) {
 	p := &Pusher{client: c, to: to, progress: progress, chunkBytes: maxChunkBytes}
 	location, err := p.startUpload(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// The server also expires the upload by itself.
+	// Cancel the test upload. If this fails, the upload expires on the server.
 	_, _ = p.do(ctx, request{method: http.MethodDelete, path: location}, http.StatusNoContent)
 
 	path := fmt.Sprintf("/v2/_catalog?n=%d", maxMountSources)
 	res, err := p.do(ctx, request{method: http.MethodGet, path: path}, http.StatusOK)
 	var catalog struct{ Repositories []string }
-	if err == nil && json.Unmarshal(res.body, &catalog) == nil { // without it, more is uploaded
+	if err == nil && json.Unmarshal(res.body, &catalog) == nil { // the catalog only avoids duplicate uploads
 		p.mountSources = catalog.Repositories
 	}
 	return p, nil
@@ -121,7 +121,7 @@ func (p *Pusher) putManifest(ctx context.Context, image v1.Image) (string, error
 	})
 }
 
-// pushBlob makes sure that the repository has a layer or configuration.
+// pushBlob uploads a layer or image configuration unless the repository has it.
 func (p *Pusher) pushBlob(
 	ctx context.Context, blob v1.Layer, report func(sent, size int64),
 ) (size int64, uploaded bool, err error) {

@@ -144,7 +144,7 @@ func testOnlyMissingLayersAreSent(f fixture) {
 func testResume(f fixture) {
 	const size = 800_000
 	reset := errors.New("connection reset")
-	// Every chunk is cut, more often than maxRetries.
+	// Every large chunk is truncated, so the push fails more than maxRetries times.
 	f.patch = func(_ int, r *http.Request) (int, error) {
 		if r.ContentLength <= size/8 {
 			return 0, nil
@@ -154,7 +154,7 @@ func testResume(f fixture) {
 		return 0, reset
 	}
 	if _, err := f.push("cut", randomImage(f.t, size)); err != nil || f.patches > 10 {
-		f.t.Errorf("push with cut chunks = %v after %d chunks, want success after at most 10", err, f.patches)
+		f.t.Errorf("push with truncated chunks = %v after %d chunks, want success after at most 10", err, f.patches)
 	}
 
 	f.patch = func(n int, r *http.Request) (int, error) {

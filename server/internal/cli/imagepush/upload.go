@@ -19,7 +19,7 @@ import (
 const (
 	maxChunkBytes = 8 << 20
 	minChunkBytes = 64 << 10
-	// safeChunkBytes passes the common limit of 1 MB.
+	// safeChunkBytes is below the common proxy limit of 1 MB per request.
 	safeChunkBytes = 512 << 10
 )
 
