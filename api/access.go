@@ -122,8 +122,8 @@ func checkSSHKeyOption(option string) error {
 }
 
 // PostAccessLog reports the keys that the agent authorized for sshd. The server
-// ignores records with a known ID and records for grants not assigned to the
-// node.
+// ignores records whose ID it has already stored, and records for grants not
+// assigned to the node.
 var PostAccessLog = Endpoint[AccessLogRequest, AccessLogResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/access-log",
 }

@@ -34,8 +34,8 @@ type AppStatus struct {
 	Desired int `json:"desired"`
 	// Number of nodes that have the app.
 	Nodes int `json:"nodes"`
-	// Newest revision that the nodes still have, if the latest revision has failed
-	// and is not deployed on any node, or was rolled back automatically.
+	// Newest revision that is still on the nodes. Set only if the latest revision
+	// failed and is not deployed on any node, or was rolled back automatically.
 	FallbackRevision int64 `json:"fallback_revision,omitempty"`
 	// The most important problem, such as an unhealthy service or a failed deploy.
 	Message string `json:"message,omitempty"`
@@ -73,9 +73,10 @@ type Placement struct {
 }
 
 // AppDefinition is an app as an operator supplies it: a typed spec, a Compose
-// document, a git repository, or the fields of a single service. The placement defaults to the one
-// in the Compose document, or else the app's current one. If neither is set and
-// only one node is active, that node is used.
+// document, a git repository, or the fields of a single service. The
+// placement defaults to that of the Compose document, or else to the app's
+// current placement. If neither is set and only one node is active, that node
+// is used.
 type AppDefinition struct {
 	Spec *AppSpec `json:"spec,omitempty"`
 	// Self-contained Compose document. It cannot refer to local files.
@@ -91,8 +92,8 @@ type AppDefinition struct {
 	// Rollout policy. Fields that are set override those in the Compose document.
 	// Default: the app's current policy.
 	Rollout RolloutPolicy `json:"rollout,omitzero"`
-	// If set, the request fails with conflict unless this is the app's latest
-	// revision, or is 0 and the app has never been deployed.
+	// If set, the request fails with conflict unless this equals the app's latest
+	// revision. Use 0 for an app that has never been deployed.
 	ExpectedRevision *int64 `json:"expected_revision,omitempty"`
 	SingleService
 	Placement
@@ -119,7 +120,7 @@ type SingleService struct {
 	Secrets   []string      `json:"secrets,omitempty"`
 	// Names of the managed databases to link to.
 	Databases []string `json:"databases,omitempty"`
-	// A route without a port of its own forwards to port.
+	// Routes to the service. A route that sets no port forwards to `port`.
 	Routes []Route `json:"routes,omitempty"`
 }
 
@@ -348,7 +349,8 @@ type RollbackAppRequest struct {
 	WriteOptions
 	// App ID or name.
 	App string `path:"app" json:"-"`
-	// Revision to restore. Default: the latest earlier one whose rollout completed.
+	// Revision to restore. Default: the most recent earlier revision whose
+	// rollout completed.
 	Revision int64 `json:"revision,omitempty" limit:"0.."`
 	// How to resolve a mounted file that changed both in the upload and on the
 	// node. Default: a conflict fails the rollback.

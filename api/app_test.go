@@ -60,7 +60,7 @@ func TestSingleService(t *testing.T) {
 		_, err := spec.ToSpec("web")
 		namesField := errors.Is(err, api.Invalid) && strings.Contains(api.AsError(err).Detail, c.wantField)
 		if c.wantField == "" && err != nil || c.wantField != "" && !namesField {
-			t.Errorf("%s: Validate() = %v, want invalid field %q", name, err, c.wantField)
+			t.Errorf("%s: ToSpec() = %v, want invalid field %q", name, err, c.wantField)
 		}
 	}
 }
@@ -95,7 +95,7 @@ func TestPublish(t *testing.T) {
 		spec.Publish = text
 		_, err := spec.ToSpec("web")
 		if want != (err == nil) || err != nil && !strings.Contains(err.Error(), "publish must be ADDR:PORT") {
-			t.Errorf("Validate() with publish %q = %v, want valid = %v", text, err, want)
+			t.Errorf("ToSpec() with publish %q = %v, want valid = %v", text, err, want)
 		}
 	}
 }

@@ -18,8 +18,9 @@ type AuditEntry struct {
 	Actor string `json:"actor"`
 	// Client address as seen by the server.
 	Address string `json:"address"`
-	// Route, such as "POST /api/v1/nodes/{node}/revoke", the CLI command that
-	// was run on the server host, "automatic pause" or "automatic rollback".
+	// The action: an API route such as "POST /api/v1/nodes/{node}/revoke", a CLI
+	// command that was run on the server host, "automatic pause" or "automatic
+	// rollback".
 	Operation string `json:"operation"`
 	// Values of the route's path parameters.
 	Target string `json:"target"`
@@ -84,7 +85,8 @@ type AuditHead struct {
 
 // ListAudit lists audit entries, oldest first by default. The log covers
 // changes by operators, joins, leaves and operator requests denied with a 4xx
-// status (except 404 for a GET). The after parameter is the last seq seen.
+// status (except 404 for a GET). The after parameter is the seq of the last
+// entry received.
 //
 // With "Accept: application/x-ndjson" and no query parameters, it exports the
 // whole log: an [AuditHead] followed by one [AuditEntry] per line.

@@ -79,7 +79,7 @@ type Backup struct {
 	SizeBytes  int64  `json:"size_bytes,omitempty"`
 	SHA256     string `json:"sha256,omitempty"`
 	DurationMS int64  `json:"duration_ms,omitempty"`
-	// Whether an active node has the file.
+	// Whether the backup file is stored on an active node.
 	OnNode bool `json:"on_node"`
 	// Progress of the encrypted copy in the server's backup storage. A failed copy
 	// is retried. Omitted if no copy is planned.
@@ -117,7 +117,7 @@ const (
 	BackupSafety BackupKind = "safety"
 	// Taken before a database was removed.
 	BackupFinal BackupKind = "final"
-	// Found on a node by a restored server.
+	// Reported by a node to a restored server that had no record of it.
 	BackupRecovered BackupKind = "recovered"
 )
 

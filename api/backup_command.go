@@ -16,7 +16,7 @@ type EmptyResult struct{}
 // LocalBackup describes a complete backup file on a node.
 type LocalBackup struct {
 	BackupID string `json:"backup_id"`
-	// The node fields are omitted.
+	// What was backed up. Its node_id and node fields are omitted.
 	Subject Subject `json:"subject"`
 	// PostgreSQL major version of a database backup.
 	Version   int   `json:"version,omitempty"`

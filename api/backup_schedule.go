@@ -14,7 +14,7 @@ type BackupSchedule struct {
 	Name    string  `json:"name"`
 	Subject Subject `json:"subject"`
 	BackupPolicy
-	// Covers only the backups of this schedule.
+	// Summary of the backups that this schedule created.
 	Backups   BackupSummary `json:"backups"`
 	NextRunAt time.Time     `json:"next_run_at"`
 	// Whether a backup or its off-node copy is late.

@@ -72,7 +72,7 @@ type Batch struct {
 	// App name, if the batch was created by starting, stopping, restarting or
 	// removing an app. Such a batch has no labels.
 	App string `json:"app,omitempty"`
-	// Whether the batch was restored from a backup. If so, it queues no commands
+	// Whether a server restore paused the batch. If so, it queues no commands
 	// until an operator calls [ResumeBatch] or [ResumeFleet].
 	PausedByRestore bool `json:"paused_by_restore,omitempty"`
 	// Number of target nodes.
@@ -153,7 +153,7 @@ type BatchRequest struct {
 	Wait Wait `header:"Prefer" json:"-"`
 }
 
-// ResumeBatch resumes a batch that is paused or was restored from a backup.
+// ResumeBatch resumes a batch that was paused by failures or by a server restore.
 // Earlier failures no longer count toward max_failures. It fails with
 // batch_finished if the batch is done or canceled.
 var ResumeBatch = Endpoint[ChangeBatchRequest, Batch]{

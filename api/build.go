@@ -38,7 +38,7 @@ type BuildState string
 const (
 	BuildQueued    BuildState = "queued"    // waiting to start
 	BuildRunning   BuildState = "running"   // in progress
-	BuildSucceeded BuildState = "succeeded" // a task has its image; a build has created its revision
+	BuildSucceeded BuildState = "succeeded" // the task produced its image, or the build created its revision
 	BuildFailed    BuildState = "failed"    // ended with an error, timed out or was interrupted
 	BuildCanceled  BuildState = "canceled"  // ended by an operator, a later deploy or another task's failure
 )
@@ -67,7 +67,7 @@ type BuildTask struct {
 	Platform string `json:"platform,omitempty"`
 	// Reference of the image to mirror. Omitted when building.
 	MirrorOf string `json:"mirror_of,omitempty"`
-	// Omitted until the builder has detected it.
+	// Build strategy. Omitted until the builder has detected it.
 	Strategy BuildStrategy `json:"strategy,omitempty"`
 	// ID of the node that runs the task.
 	NodeID string `json:"node_id,omitempty"`
@@ -126,7 +126,8 @@ type CancelBuildRequest struct {
 
 // GetBuildLog returns up to 1000 lines of a build's log. To follow the log, repeat
 // the request with after set to next, and with "Prefer: wait=30", until complete is
-// true. It requires the deploy scope because a log can show build arguments.
+// true. This endpoint requires the deploy scope because a log can contain
+// build arguments.
 var GetBuildLog = Endpoint[BuildLogRequest, BuildLog]{
 	Method: http.MethodGet, Path: "/api/v1/builds/{id}/log", Scope: ScopeDeploy, AllowAppLimitedTokens: true,
 	Errors: []Code{NotFound},
@@ -172,8 +173,9 @@ const MaxConcurrentBuilds = 16
 
 // BuilderSettings determines which builds a node runs, and their limits.
 type BuilderSettings struct {
-	// Whether the node builds images for other nodes, which then trust it with
-	// their code. Any node may build an app that runs only on that node.
+	// Whether the node builds images for other nodes. Those nodes run whatever it
+	// produces, so it must be trusted. Even if this is false, the node can build
+	// an app that runs only on that node.
 	Enabled bool `json:"enabled"`
 	// Number of images to build at a time. Default: 1.
 	MaxConcurrent int `json:"max_concurrent,omitempty" limit:"0..16"`

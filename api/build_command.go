@@ -49,7 +49,7 @@ type BuildInput struct {
 	// The service's variables that have a public prefix, such as VITE_. Only the
 	// build of a static site uses them.
 	PublicEnv map[string]string `json:"public_env,omitempty"`
-	// Content of each of the settings' secrets, by ID.
+	// Content of each build secret in settings.secrets, by ID.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
 	// Port on which a static site or buildpacks app must listen.
 	Port int `json:"port" limit:"1..65535"`
@@ -108,9 +108,9 @@ func (p BuildPayload) OpenInput(secrets CommandSecrets) (in BuildInput, err erro
 const BuildLogInterval = 3 * time.Second
 
 // PostBuildLog appends to the log of a task that the calling node runs. The agent
-// calls it at least every 3 seconds, with or without lines, to learn of a
-// cancellation. It fails with not_found if the server does not know the task, and
-// the agent must then stop the build. See PROTOCOL.md, "Builds".
+// calls it at least every 3 seconds, with or without lines, to check for a
+// cancellation. It fails with not_found if the server has no record of the
+// task, and the agent must then stop the build. See PROTOCOL.md, "Builds".
 var PostBuildLog = Endpoint[PostBuildLogRequest, PostBuildLogResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/builds/{task}/log", Errors: []Code{NotFound},
 }
@@ -119,11 +119,12 @@ var PostBuildLog = Endpoint[PostBuildLogRequest, PostBuildLogResponse]{
 type PostBuildLogRequest struct {
 	// Task ID.
 	Task string `path:"task" json:"-"`
-	// Number of lines that precede these. The server skips lines that it has.
+	// Number of lines sent before these. The server skips lines that it has
+	// already stored.
 	Offset int64 `json:"offset" limit:"0.."`
 	// Lines of at most 2000 bytes, with secrets masked.
 	Lines []string `json:"lines,omitempty" limit:"..500"`
-	// Omitted until the agent has chosen it.
+	// Build strategy. Omitted until the agent has chosen it.
 	Strategy BuildStrategy `json:"strategy,omitempty"`
 }
 
@@ -175,9 +176,9 @@ type ManifestDigest struct {
 	Digest string `json:"digest"`
 }
 
-// GetBuildBlob returns how much of a blob the server has for a running task of the
-// calling node. The blob is complete if an earlier build of the app pushed it, and
-// has size 0 if its upload has not begun.
+// GetBuildBlob returns the upload progress of a blob for a running task of
+// the calling node. The blob is complete if an earlier build of the app
+// pushed it, and has size 0 if its upload has not begun.
 var GetBuildBlob = Endpoint[BuildBlobRequest, Transfer]{
 	Method: http.MethodGet, Path: "/agent/v1/builds/{task}/blobs/{digest}", Errors: []Code{NotFound},
 }
@@ -199,7 +200,7 @@ var PutBuildBlob = RawEndpoint{
 	Params: PutBuildBlobRequest{}, Response: Transfer{}, Errors: []Code{NotFound, Conflict, TooLarge},
 }
 
-// PutBuildBlobRequest positions a chunk of a blob.
+// PutBuildBlobRequest specifies the position of a chunk within a blob.
 type PutBuildBlobRequest struct {
 	BuildBlobRequest
 	// Position of the chunk in bytes. The request fails with conflict unless it

@@ -225,8 +225,9 @@ func PublicEnv(env map[string]string) map[string]string {
 	return public
 }
 
-// BuildEnv returns the variables of a built service that can enter its image: the
-// public ones, unless the build is known not to be that of a static site.
+// BuildEnv returns the variables of a built service that can be compiled into
+// its image. These are the public variables if the strategy is static or has
+// not been detected yet. Other strategies get none.
 func (s Service) BuildEnv() map[string]string {
 	if s.Build == nil || cmp.Or(s.Build.ExplicitStrategy(), StrategyStatic) != StrategyStatic {
 		return nil

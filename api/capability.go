@@ -18,7 +18,7 @@ const (
 	// CapabilityLinkCapabilities means that the agent reports which of the
 	// [Transports] for receiving notifications works on its network path.
 	CapabilityLinkCapabilities = "link-capabilities"
-	// CapabilityAppServices means that the agent understands apps that consist of
+	// CapabilityAppServices means that the agent supports apps that consist of
 	// services: it obtains an [AppSpec] from the [AckResponse], fails on any
 	// setting that it does not implement, and honors the services of a
 	// [ServicesPayload].
@@ -28,11 +28,11 @@ const (
 	// CapabilityNodeValues means that the agent sets the variables of
 	// [Service.NodeEnv] from [DeployPayload.NodeValues].
 	CapabilityNodeValues = "node-values"
-	// CapabilityIngress means that the agent applies a [RoutesDocument], understands
+	// CapabilityIngress means that the agent applies a [RoutesDocument], supports
 	// [Service.Routes] and runs the [SyncRoutes] command.
 	CapabilityIngress = "ingress"
 	// CapabilityDatabases means that the agent runs the db.* commands and
-	// understands [Service.Databases].
+	// supports [Service.Databases].
 	CapabilityDatabases = "databases"
 	// CapabilityBackups means that the agent runs the volume.* and backup.* commands.
 	CapabilityBackups = "backups"

@@ -44,7 +44,7 @@ type KubernetesInfo struct {
 	Release string `json:"release,omitempty"`
 }
 
-// InventorySummary describes what the server holds about a cluster.
+// InventorySummary describes the inventory that the server stores for a cluster.
 type InventorySummary struct {
 	State InventoryState `json:"state"`
 	// Why the inventory is not current.
@@ -106,8 +106,8 @@ var UpdateCluster = Endpoint[UpdateClusterRequest, Cluster]{
 	Errors: []Code{NotFound, NodeInactive, TierTooLow},
 }
 
-// UpdateClusterRequest holds changes to a cluster's scope. Whatever it does not
-// name stays unchanged.
+// UpdateClusterRequest holds changes to a cluster's scope. Settings that it
+// does not mention stay unchanged.
 type UpdateClusterRequest struct {
 	WriteOptions
 	// Cluster ID or name.

@@ -154,16 +154,15 @@ func (r ResultRequest) Validate() error {
 
 // ResultResponse is the confirmation that the result was stored.
 type ResultResponse struct {
-	// State of the command. Empty if the server does not know the command.
+	// State of the command. Empty if the server has no record of the command.
 	State State `json:"state"`
 }
 
 // SendCommand queues a command for an active node. A deploy command requires the
 // admin scope, and its spec is redacted in responses.
-//
-// It returns 201. With
-// "Prefer: wait=N", it returns 200 once the command has finished, or 202 after
-// N seconds. The traceparent and tracestate headers are propagated to the node.
+// It returns 201. With "Prefer: wait=N", it returns 200 once the command has
+// finished, or 202 after N seconds. The traceparent and tracestate headers
+// are propagated to the node.
 var SendCommand = Endpoint[SendCommandRequest, SendCommandResponse]{
 	Method: http.MethodPost, Path: "/api/v1/commands", Scope: ScopeDeploy, Status: http.StatusCreated,
 	AltStatuses: []int{http.StatusOK, http.StatusAccepted},

@@ -11,8 +11,9 @@ import (
 
 // GetConfig returns the calling node's configuration. The response is an
 // envelope containing a [Config]. Each response is signed with a higher seq, so
-// the agent can detect replays. It is available before approval so that waiting
-// nodes learn of new server addresses. See PROTOCOL.md, "Configuration".
+// the agent can detect replays. It is available before approval so that
+// waiting nodes receive new server addresses. See PROTOCOL.md,
+// "Configuration".
 var GetConfig = Endpoint[DocumentRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true, Callers: AnyNode,
 }
@@ -190,9 +191,11 @@ type PutSettingsRequest struct {
 }
 
 // PutNodeSettings replaces a node's settings and notifies the node immediately.
-// The ConfigApplied condition shows when they have been applied. It fails with tier_too_low if the
-// tier exceeds the one set at join time, and with wrong_node_kind if a machine is given settings
-// for clusters. A cluster keeps its scope, which only [UpdateCluster] changes; a different one is invalid.
+// The ConfigApplied condition shows when they have been applied. It fails
+// with tier_too_low if the tier exceeds the one set at join time, and with
+// wrong_node_kind if a machine is given settings for clusters. Only
+// [UpdateCluster] can change a cluster's inventory scope, so a request that
+// specifies a different scope is invalid.
 var PutNodeSettings = Endpoint[PutNodeSettingsRequest, Node]{
 	Method: http.MethodPut, Path: "/api/v1/nodes/{node}/settings", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, NodeInactive, TierTooLow, WrongNodeKind},

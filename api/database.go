@@ -89,11 +89,13 @@ type CreateDatabaseRequest struct {
 	WriteOptions
 	// Lowercase letters, digits and hyphens.
 	Name string `json:"name"`
-	// PostgreSQL major version, 14 to 17. Default: that of from_backup, or 17.
+	// PostgreSQL major version, 14 to 17. Default: the version of from_backup, or 17.
 	Version int `json:"version,omitempty"`
-	// Default: that of the database that from_backup came from, or 10 GiB.
+	// Storage limit. Default: the limit of the database that from_backup was
+	// taken from, or 10 GiB.
 	StorageBytes int64 `json:"storage_bytes,omitempty"`
-	// Default: that of the database that from_backup came from, or 512 MiB.
+	// Memory limit. Default: the limit of the database that from_backup was taken
+	// from, or 512 MiB.
 	MemBytes int64 `json:"mem_bytes,omitempty"`
 	// Node ID or name. Default: the eligible node with the fewest databases.
 	Node string `json:"node,omitempty"`
@@ -170,7 +172,8 @@ type UpdateDatabaseRequest struct {
 	DatabaseActionRequest
 	StorageBytes *int64 `json:"storage_bytes,omitempty"`
 	MemBytes     *int64 `json:"mem_bytes,omitempty"`
-	// Replaces the list. Requires the admin scope.
+	// Replaces the list of apps that may link to the database. Requires the admin
+	// scope.
 	AllowedApps []string `json:"allowed_apps,omitzero"`
 }
 
@@ -199,7 +202,8 @@ var StopDatabase = Endpoint[DatabaseActionRequest, OperationResponse]{
 }
 
 // DeleteDatabase takes a final backup and deletes a database. Its backups are
-// deleted 7 days later. It fails while an app links to it, unless it is lost.
+// deleted 7 days later. The request fails while an app links to the database,
+// unless the database is in the state lost.
 var DeleteDatabase = Endpoint[DeleteDatabaseRequest, OperationResponse]{
 	Method: http.MethodDelete, Path: "/api/v1/databases/{database}", Scope: ScopeAdmin,
 	AltStatuses: []int{http.StatusAccepted}, Errors: operationErrors,
@@ -242,7 +246,8 @@ type DatabaseLogsRequest struct {
 	DatabaseRequest
 	// Number of most recent lines, at most 5000. Default: 200.
 	Tail int `query:"tail" json:"-"`
-	// Cursor of an earlier response. The oldest lines after it are returned.
+	// Cursor from an earlier response. Returns the lines that follow it, oldest
+	// first.
 	After int64 `query:"after" json:"-"`
 }
 
@@ -305,7 +310,8 @@ type ImportDatabaseRequest struct {
 	TransferID string `json:"transfer_id,omitempty"`
 	// HTTP or HTTPS URL for the node to download. It is treated as a secret.
 	URL string `json:"url,omitempty"`
-	// Default: empty. The replace mode takes a safety backup.
+	// What to do with existing data. Default: `empty`, which fails unless the
+	// database is empty. The mode `replace` takes a safety backup first.
 	Mode ImportMode `json:"mode,omitempty"`
 }
 

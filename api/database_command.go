@@ -14,7 +14,7 @@ const (
 	// FeatureNetworkIsolation means that one app network cannot reach another.
 	FeatureNetworkIsolation = "network-isolation"
 	// FeatureTenantIsolation means that a database network cannot reach the host,
-	// the outside or unlinked apps.
+	// external networks or unlinked apps.
 	FeatureTenantIsolation = "tenant-isolation"
 	// FeatureManagedDatabases means that the node accepts managed databases.
 	FeatureManagedDatabases = "managed-databases"
@@ -227,7 +227,7 @@ type DBImportPayload struct {
 	DatabaseID string `json:"database_id"`
 	// The uploaded dump. If omitted, the agent fetches [CommandSecrets.ImportURL].
 	Upload *Download `json:"upload,omitempty"`
-	// Default: empty.
+	// What to do with existing data. Default: the mode `empty`.
 	Mode ImportMode `json:"mode,omitempty"`
 	// Backup to take of the current data. If it fails, nothing is replaced.
 	SafetyBackupID string `json:"safety_backup_id,omitempty"`
@@ -266,7 +266,7 @@ type ImportSummary struct {
 	Format string `json:"format,omitempty"`
 	// Bytes read, after decompression.
 	ReadBytes int64 `json:"read_bytes,omitempty"`
-	// Version of the server that the dump came from, such as 15.4.
+	// PostgreSQL version that the dump came from, such as 15.4.
 	SourceVersion string `json:"source_version,omitempty"`
 	// Number of statements that were left out, such as grants and owner changes.
 	SkippedStatements int `json:"skipped_statements,omitempty"`

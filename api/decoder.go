@@ -53,8 +53,8 @@ func (d RequestDecoder) Decode(body []byte, req any) error {
 func (d RequestDecoder) unmarshal(body []byte, req any) error {
 	if !d.strict {
 		body = replaceNUL(body)
-		// Most bodies have only known, well-formed fields, and then one pass suffices:
-		// a name in the wrong case would be unknown.
+		// Fast path: most bodies have only known, well-formed fields. They need no
+		// separate case check, because a name in the wrong case counts as unknown.
 		if json.Unmarshal(body, req, json.RejectUnknownMembers(true)) == nil {
 			return nil
 		}

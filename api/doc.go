@@ -1,6 +1,7 @@
 // Package api defines Beckon's wire protocol: endpoints, request and response
-// types, headers and error codes. It imports only the standard library. Rules that
-// the server and the agent must apply alike, such as validating a spec, are here too.
+// types, headers and error codes. It imports only the standard library. It
+// also contains logic that the server and the agent must share, such as spec
+// validation.
 //
 // `make generate` derives the OpenAPI documents from the types, doc comments
 // and struct tags in this package. A tag such as limit:"1..32" documents the

@@ -116,9 +116,10 @@ type WriteOptions struct {
 	// the operator token and endpoint for 24 hours. An identical retry gets the
 	// original response with "Idempotent-Replayed: true". A different request
 	// fails with idempotency_key_reused and a concurrent one with
-	// idempotency_key_in_use. After a crash, or from another server while the
-	// original waits, a retry gets the response as of the change. Requests that
-	// fail without a change do not consume the key.
+	// idempotency_key_in_use. After a server crash, or if a retry reaches another
+	// server while the original request is still waiting for completion, the
+	// retry gets the response as it was when the change was committed. Requests
+	// that fail without a change do not consume the key.
 	IdempotencyKey string `header:"Idempotency-Key" json:"-" limit:"..255"`
 	// Seconds to wait for completion, in the form wait=30 (RFC 7240). Values
 	// above 60 are treated as 60. Default: do not wait.

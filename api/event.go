@@ -27,7 +27,7 @@ type Event struct {
 }
 
 // ListEvents lists or streams events, oldest first by default. The after
-// parameter is the ID of the last event seen.
+// parameter is the ID of the last event received.
 //
 // With "Accept: application/x-ndjson", it returns one event per line without
 // pagination. With "Accept: text/event-stream", it streams events with their ID

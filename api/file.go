@@ -24,9 +24,10 @@ type File struct {
 
 // PutFile uploads a tar or tar.gz archive. The body must be non-empty and at
 // most 1 GiB; Content-Encoding and Content-Range are rejected. It returns 201
-// for new content. For known content it returns 200 with the existing file,
-// repairing it if it was corrupt. A corrupt encrypted file is instead replaced
-// by a new file. An interrupted upload is discarded and must be restarted.
+// for new content. If the content is already stored, it returns 200 with the
+// existing file, which it repairs if it is corrupt. A corrupt encrypted file
+// is instead replaced by a new file. An interrupted upload is discarded and
+// must be restarted.
 var PutFile = RawEndpoint{
 	Method:                http.MethodPut,
 	Path:                  "/api/v1/files",

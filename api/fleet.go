@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Fleet reports whether the server may change nodes on its own. After a restore
-// from a backup, its desired state may be stale, so it waits for an operator.
+// Fleet reports whether the server may change nodes automatically. After a
+// restore from a backup, the server's desired state may be stale, so
+// automatic changes are paused until an operator resumes them.
 type Fleet struct {
 	// Whether rollouts, placement, ingress and mesh changes, and garbage collection are paused.
 	Paused   bool       `json:"paused"`
@@ -24,7 +25,7 @@ var GetFleet = Endpoint[FleetRequest, Fleet]{
 type FleetRequest struct{}
 
 // ListDifferences lists where the nodes differ from the server's desired state,
-// and what the server will do about it.
+// and the action that the server will take for each difference.
 var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 	Method: http.MethodGet, Path: "/api/v1/fleet/differences", Scope: ScopeRead,
 }
@@ -32,9 +33,9 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 // ListDifferencesRequest holds the parameters of [ListDifferences].
 type ListDifferencesRequest struct{ PageRequest }
 
-// Difference is an app that is not in its desired state on a node. If app is empty,
-// it concerns a database, the agent's version, the mesh or else the node's ingress
-// settings.
+// Difference is an app that is not in its desired state on a node. If app is
+// empty, the difference concerns a database, the agent's version, the mesh or
+// else the node's ingress settings.
 type Difference struct {
 	NodeID string `json:"node_id"`
 	// Node name.

@@ -67,7 +67,8 @@ func (g *GitSource) validate(v validator) {
 	v.check(g.Dir == "" || isRelativePath(g.Dir), "dir", relativePathMessage)
 }
 
-// gitURL checks a repository URL. It is never quoted, because it may hold a token.
+// gitURL checks a repository URL. Errors never quote the URL, because it may
+// contain a token.
 func (v validator) gitURL(field, value string) {
 	const message = "must be an https, http or ssh URL (example: https://github.com/example/shop.git)"
 	v.check(len(value) <= 1024 && !strings.Contains(value, ".."), field, message)
@@ -119,10 +120,11 @@ func (c *ComposeSource) redact() *ComposeSource {
 
 // GitCredential is a stored credential for git repositories, without its secret.
 type GitCredential struct {
-	// The repository, or the host or group of repositories, that it is used for.
+	// The repository, or the host or group of repositories, that the credential
+	// is used for.
 	URL      string `json:"url"`
 	Username string `json:"username,omitempty"`
-	// Public half of the SSH key, in authorized_keys format.
+	// SSH public key, in authorized_keys format.
 	PublicKey string `json:"public_key,omitempty"`
 	// SHA-256 fingerprints of the trusted SSH host keys.
 	HostKeyFingerprints []string `json:"host_key_fingerprints,omitempty"`
@@ -150,13 +152,13 @@ type PutGitCredentialRequest struct {
 	// Password or access token of at most 16 KiB.
 	Password string `json:"password,omitempty"`
 	// Unencrypted private key of at most 16 KiB in PEM format. Default for an SSH URL:
-	// the server generates a key, whose public half can be added as a deploy key.
+	// the server generates a key pair, whose public key can be added as a deploy key.
 	SSHKey string `json:"ssh_key,omitempty"`
 	// Trusted host keys in known_hosts format, at most 16 KiB. Default for an SSH
 	// URL: the keys that the host presents now.
 	KnownHosts string `json:"known_hosts,omitempty"`
 	// Names of the apps that may use the credential. An empty list allows all apps.
-	// Default: the list of the credential that is replaced, or else all apps.
+	// Default: the existing credential's list, or all apps for a new credential.
 	Apps []string `json:"apps,omitzero"`
 }
 

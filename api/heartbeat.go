@@ -129,14 +129,14 @@ type HeartbeatResponse struct {
 	ServerTime time.Time `json:"server_time"`
 	// Seconds until the next heartbeat. Values below 1 are treated as 1.
 	NextHeartbeatS int `json:"next_heartbeat_s"`
-	// The server has no description of this agent process. The agent should
+	// The server has no `hello` from this agent process. The agent should
 	// immediately send a heartbeat that includes `hello`.
 	HelloRequested bool `json:"hello_requested"`
 	// Current versions of the node's resources. The agent fetches those that
 	// changed.
 	Cursors Cursors `json:"cursors"`
-	// Two processes are using this session ID. The agent should regenerate its
-	// random part.
+	// Two processes are using this session ID. The agent should regenerate the
+	// random part of the ID.
 	NewSessionRequested bool `json:"new_session_requested,omitempty"`
 	// IDs of up to 50 acked commands with no recorded result, oldest first.
 	// After a server restore, up to 50 commands of unknown outcome are added if

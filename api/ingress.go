@@ -113,8 +113,8 @@ type RoutesDocument struct {
 	// response.
 	Cursor int64 `json:"cursor"`
 	// The server was restored from a backup and an operator has not yet resumed
-	// automatic changes, so the document may be out of date. An agent that has
-	// an earlier document must keep using that.
+	// automatic changes, so the document may be out of date. An agent that has an
+	// earlier document must keep using the earlier one.
 	Paused   bool            `json:"paused,omitempty"`
 	Settings IngressSettings `json:"settings"`
 	// Routes of the revisions that the node runs or is deploying. Each host and path

@@ -58,16 +58,17 @@ type ListRoutesRequest struct {
 	PageRequest
 	// Only the routes of the app with this ID or name.
 	App string `query:"app" json:"-"`
-	// Only the routes on the node with this ID or name, with their status there
-	// or, if it has ingress disabled, on the gateways that serve it.
+	// Only the routes on the node with this ID or name. Their status is then the
+	// status on that node or, if the node has ingress disabled, on the gateways
+	// that serve it.
 	Node string `query:"node" json:"-"`
 }
 
 // RouteSummary is a route and its status across the nodes that should serve it.
 type RouteSummary struct {
 	AppRoute
-	// Includes the port if the route's nodes listen on a nonstandard one. Gateways
-	// take precedence.
+	// Includes the port if the route's nodes listen on a nonstandard one. If
+	// gateways serve the route, their port is used.
 	URL string `json:"url"`
 	// The worst state on any node, or pending if no node serves the route. A route
 	// is active only if the proxy is ready and, with TLS, has a valid certificate.

@@ -125,7 +125,8 @@ var PutInventoryStatus = Endpoint[InventoryStatus, InventoryStatusResponse]{
 	Method: http.MethodPut, Path: "/agent/v1/inventory/status", Callers: ClustersOnly,
 }
 
-// InventoryStatus is the agent's view of the synchronization.
+// InventoryStatus is the state of inventory synchronization, as reported by
+// the agent.
 type InventoryStatus struct {
 	// Last snapshot that this agent process committed. Omitted if there is none.
 	SnapshotID string `json:"snapshot_id,omitempty" limit:"..64"`

@@ -71,7 +71,7 @@ func (r JoinRequest) Validate() error {
 		return Errorf(Invalid, "token is required")
 	case r.CSR == "" || len(r.CSR) > 8<<10:
 		return Errorf(Invalid, "csr is required and must be at most 8 KiB of PEM")
-	case r.MachineID != "" && !isHash(r.MachineID):
+	case r.MachineID != "" && !isSHA256Hex(r.MachineID):
 		return Errorf(Invalid, "machine_id must be 64 hex digits or empty")
 	case r.Kind == NodeKindKubernetes && (r.Tier == nil || !validKubeTier(*r.Tier)):
 		return Errorf(Invalid, "tier is required for a Kubernetes cluster and must be 0 to 2")
@@ -97,8 +97,8 @@ func (r JoinRequest) Validate() error {
 	return r.Labels.Validate()
 }
 
-// isHash reports whether s is 64 lowercase hex digits.
-func isHash(s string) bool {
+// isSHA256Hex reports whether s is 64 lowercase hex digits.
+func isSHA256Hex(s string) bool {
 	return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == ""
 }
 
@@ -153,7 +153,7 @@ func (r RenewRequest) Validate() error {
 	if r.CSR == "" || len(r.CSR) > 8<<10 {
 		return Errorf(Invalid, "csr is required and must be at most 8 KiB of PEM")
 	}
-	if r.CASHA256 != "" && !isHash(r.CASHA256) {
+	if r.CASHA256 != "" && !isSHA256Hex(r.CASHA256) {
 		return Errorf(Invalid, "ca_sha256 must be 64 lowercase hex digits, or omitted")
 	}
 	return checkEncryptionKey(r.EncryptionKey)

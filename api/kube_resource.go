@@ -31,9 +31,10 @@ func (k KubeResourceKey) Valid() bool {
 		k.Name == OneLine(k.Name, maxNameBytes)
 }
 
-// KubeResource summarizes a Kubernetes object. Its fields are the allow-list of
-// what leaves a cluster: it has no annotations, environment variables, commands,
-// arguments or free-form messages. At most one of the kind-specific fields is set.
+// KubeResource summarizes a Kubernetes object. Only these fields are sent
+// from the cluster to the server: there are no annotations, environment
+// variables, commands, arguments or free-form messages. At most one of the
+// kind-specific fields is set.
 type KubeResource struct {
 	KubeResourceKey
 	UID       string            `json:"uid,omitempty"`

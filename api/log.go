@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// ListLogLeases lists the app logs that the server currently wants from the
+// ListLogLeases lists the app logs that the server currently requests from the
 // calling node. Each entry is a lease: a request for logs that expires unless it
 // is renewed. Leases are desired state rather than commands: the agent sends logs
 // for as long as a lease is listed. See PROTOCOL.md, "Logs".

@@ -18,14 +18,14 @@ const (
 	// DefaultMeshListenPort is the UDP port of a node that peers connect to.
 	DefaultMeshListenPort = 51820
 	// MeshProxyPort is the TCP port, on a node's mesh address, to which gateways
-	// forward requests. It is the only port that the mesh admits.
+	// forward requests. It is the only port that the mesh's firewall allows.
 	MeshProxyPort = 7480
 	// MaxMeshNodes is the maximum number of nodes that have the mesh enabled.
 	MaxMeshNodes = 2500
 	// MaxMeshGateways is the maximum number of gateways.
 	MaxMeshGateways = 32
-	// MaxMeshEndpoint is the length limit, in bytes, of [MeshSettings.Endpoint]. It
-	// lets the peers of a gateway fit in one response.
+	// MaxMeshEndpoint is the length limit, in bytes, of [MeshSettings.Endpoint].
+	// The limit ensures that a gateway's peer list fits in one response.
 	MaxMeshEndpoint = 128
 	// MeshHandshakeTimeout is how long a peer counts as connected after a
 	// WireGuard handshake.
@@ -43,8 +43,8 @@ type MeshSettings struct {
 	// it serves every mesh node.
 	GatewayLabels Labels `json:"gateway_labels,omitempty"`
 	// Where peers reach the node over UDP, as HOST or HOST:PORT. The port defaults
-	// to listen_port. Default: detected for a gateway; other nodes have none and
-	// connect outward.
+	// to listen_port. Default: detected automatically for a gateway. Other nodes
+	// have no endpoint and make only outbound connections.
 	Endpoint string `json:"endpoint,omitempty"`
 	// UDP port to listen on. Default: 51820 for a gateway or a node with an
 	// endpoint, and otherwise any free port.
@@ -146,7 +146,8 @@ type PeersDocument struct {
 	Cursor int64 `json:"cursor"`
 	// The server was restored from a backup and an operator has not yet resumed
 	// automatic changes, so the document may be out of date. An agent that has an
-	// earlier document must keep using that, without the peers in revoked_nodes.
+	// earlier document must keep using the earlier one, without the peers in
+	// revoked_nodes.
 	Paused bool `json:"paused,omitempty"`
 	// IDs of the nodes that were revoked or left since the restore. Present only
 	// while paused.
@@ -158,14 +159,15 @@ type PeersDocument struct {
 	Peers []MeshPeer `json:"peers"`
 }
 
-// MeshPeer is a node with which another has a WireGuard tunnel.
+// MeshPeer is the node at the other end of a WireGuard tunnel.
 type MeshPeer struct {
 	NodeID string `json:"node_id"`
 	// WireGuard public key, in base64.
 	PublicKey string `json:"public_key"`
 	// Mesh address, without a prefix length. It is the peer's only allowed IP.
 	Address string `json:"address"`
-	// HOST:PORT at which the peer accepts UDP. Omitted if it only connects outward.
+	// HOST:PORT at which the peer accepts UDP. Omitted if the peer makes only
+	// outbound connections.
 	Endpoint string `json:"endpoint,omitempty"`
 	// The peer is a gateway, and may connect to this node's proxy port.
 	Gateway bool `json:"gateway,omitempty"`
@@ -182,8 +184,8 @@ type MeshRoutes struct {
 	// ID. It omits the gateway itself. A node must not receive the requests of
 	// other apps.
 	Apps map[string][]string `json:"apps,omitempty"`
-	// IDs of the peer gateways that serve the same nodes, to which ACME challenges
-	// that this gateway did not order are forwarded.
+	// IDs of the peer gateways that serve the same nodes. This gateway forwards
+	// ACME challenges to them if it did not order the certificate itself.
 	ChallengePeers []string `json:"challenge_peers,omitempty"`
 }
 
@@ -240,12 +242,13 @@ type MeshReport struct {
 	Cursor int64 `json:"cursor"`
 	// Settings that the node is using, without defaults.
 	Settings MeshSettings `json:"settings"`
-	// The address in the document that the node is using, with its prefix length.
+	// Mesh address that the node is using, from its peers document, with the
+	// prefix length.
 	Address string `json:"address,omitempty"`
 	// WireGuard public key, in base64. The private key never leaves the node.
 	PublicKey string `json:"public_key,omitempty"`
 	// Outcome of applying the document. Heartbeats repeat it. If the mesh is
-	// disabled, it is present only if removing it failed.
+	// disabled, this field is present only if the mesh teardown failed.
 	Health *MeshHealth `json:"health,omitempty"`
 	// The WireGuard implementation: kernel or userspace.
 	Driver string `json:"driver,omitempty"`
@@ -254,7 +257,7 @@ type MeshReport struct {
 	// IP address of the interface that has the node's default route. It is a
 	// candidate for a gateway's endpoint.
 	LocalAddress string `json:"local_address,omitempty"`
-	// Every peer in the document that the node is using.
+	// Status of every peer in the node's current peers document.
 	Peers []MeshPeerStatus `json:"peers,omitempty"`
 }
 

@@ -93,7 +93,8 @@ type NodeMesh struct {
 	// node does not apply them until an operator resumes the fleet.
 	Paused bool `json:"paused,omitempty"`
 	// Last reported state. Omitted if the node has not reported on these settings or
-	// is offline. If the mesh is disabled, it is present only if removing it failed.
+	// is offline. If the mesh is disabled, this field is present only if the mesh
+	// teardown failed.
 	Health *MeshHealth `json:"health,omitempty"`
 	// The WireGuard implementation: kernel or userspace.
 	Driver string `json:"driver,omitempty"`
@@ -153,6 +154,6 @@ type MeshTunnel struct {
 	Message string `json:"message,omitempty"`
 	// IP:PORT from which the gateway receives the node's packets, if known.
 	Endpoint string `json:"endpoint,omitempty"`
-	// When the server first saw the tunnel in this state, if known.
+	// When the server first observed the tunnel in this state, if known.
 	Since *time.Time `json:"since,omitempty"`
 }

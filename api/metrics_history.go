@@ -17,7 +17,7 @@ const (
 	MaxMetricInstances = 20
 )
 
-// Metric names in a [MetricSeries]. They have the meaning of the fields of
+// Metric names in a [MetricSeries]. They correspond to the fields of
 // [NodeMetrics] and [InstanceMetrics].
 const (
 	MetricCPUPct   = "cpu_pct"

@@ -63,7 +63,7 @@ type Orphan struct {
 	// Human-readable explanation of the state.
 	Message   string     `json:"message,omitempty"`
 	Instances []Instance `json:"instances,omitempty"`
-	// Time at which the server first learned of the orphan.
+	// Time at which the server first received a report of the orphan.
 	FoundAt time.Time `json:"found_at"`
 }
 

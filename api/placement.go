@@ -145,8 +145,8 @@ type ListNodeAppsRequest struct {
 
 // DeleteNode revokes a node if necessary and removes it from the list of nodes.
 // Unless forced, it fails with node_in_use if an active node has apps. Its
-// record remains available by ID for 30 days, so that its agent learns of the
-// revocation.
+// record remains available by ID for 30 days, so that the server can notify
+// its agent of the revocation.
 var DeleteNode = Endpoint[DeleteNodeRequest, Node]{
 	Method: http.MethodDelete, Path: "/api/v1/nodes/{node}", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, NodeInUse},

@@ -67,7 +67,8 @@ var AddAgentBinary = RawEndpoint{
 type AddAgentBinaryRequest struct {
 	// Expected digest of the body, as sha-256=:BASE64: (RFC 9530).
 	Digest string `header:"Content-Digest" json:"-"`
-	// Version of a binary that has none embedded. Otherwise it must match.
+	// Version to assign if the binary has no embedded version. If it has one, the
+	// two must match.
 	Version string `query:"version" json:"-"`
 }
 
@@ -104,9 +105,10 @@ type DeleteAgentReleaseRequest struct {
 	Version string `path:"version" json:"-"`
 }
 
-// GetPublicFile downloads an agent binary or an install script by its SHA-256. It
-// needs no credentials or protocol headers, and it never changes. The caller must
-// verify the content. See PROTOCOL.md, "Agent upgrades".
+// GetPublicFile downloads an agent binary or an install script by its
+// SHA-256. The endpoint needs no credentials or protocol headers, and it is
+// the same in every protocol version. The caller must verify the content. See
+// PROTOCOL.md, "Agent upgrades".
 var GetPublicFile = RawEndpoint{
 	Method: http.MethodGet, Path: "/agent/v1/releases/{sha256}", ContentType: "application/octet-stream",
 	Params: GetPublicFileRequest{}, Ranges: true, Public: true, Errors: []Code{NotFound},

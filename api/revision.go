@@ -206,8 +206,8 @@ type ServicePlan struct {
 	// then makes requests wait for a new instance, for up to the node's retry
 	// timeout.
 	RequestsWait bool `json:"requests_wait,omitempty"`
-	// What makes a routed service stop before its replacement starts, such as "a
-	// writable mount".
+	// The setting that forces a routed service to stop before its replacement
+	// starts, such as "a writable mount".
 	StopFirstReason string `json:"stop_first_reason,omitempty"`
 	// Host and path of each route that the service gains on any node.
 	AddedRoutes []string `json:"added_routes,omitempty"`

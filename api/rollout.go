@@ -56,8 +56,8 @@ type Rollout struct {
 	State  RolloutState  `json:"state"`
 	// What the rollout is waiting for, or why it stopped.
 	Message string `json:"message,omitempty"`
-	// Whether the rollout was restored from a backup and cannot be resumed before
-	// [ResumeFleet].
+	// Whether a server restore paused the rollout, so that it cannot be resumed
+	// before [ResumeFleet].
 	NeedsFleetResume bool `json:"needs_fleet_resume,omitempty"`
 	// Number of batches started so far.
 	Batches int `json:"batches"`
@@ -194,8 +194,8 @@ var PauseRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 
 // ResumeRollout continues a paused rollout, retrying its failed nodes first. It
 // requires the admin scope for an agent upgrade, and if the app has host access,
-// such as a privileged container. A rollout from a backup cannot be resumed before
-// [ResumeFleet].
+// such as a privileged container. A rollout that a server restore paused
+// cannot be resumed before [ResumeFleet].
 var ResumeRollout = Endpoint[ResumeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/resume", Scope: ScopeDeploy,
 	Errors:                []Code{NotFound, RolloutFinished},

@@ -203,8 +203,9 @@ func (s Service) EffectiveUpdateOrder() UpdateOrder {
 	return cmp.Or(s.UpdateOrder, StopFirst)
 }
 
-// StopFirstReason names what old and new instances should not share, such as "a
-// writable mount". It returns "" if there is nothing.
+// StopFirstReason describes a resource that old and new instances should not
+// share, such as "a writable mount". It returns "" if the instances can
+// overlap.
 func (s Service) StopFirstReason() string {
 	for _, a := range s.Networks {
 		if a.IPv4Address != "" || a.IPv6Address != "" || a.MACAddress != "" {

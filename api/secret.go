@@ -44,7 +44,7 @@ type SecretSet struct {
 }
 
 // PostSecretReads reports local attempts to read secret sets, whether allowed
-// or denied. The server ignores records with a known ID.
+// or denied. The server ignores records whose ID it has already stored.
 var PostSecretReads = Endpoint[SecretReadsRequest, SecretReadsResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/secret-reads",
 }
@@ -296,8 +296,9 @@ type DeleteSecretRequest struct {
 }
 
 // RekeySecrets re-encrypts all secret values, app specs, file keys and registry
-// passwords with a new key. A server that cannot share its database also replaces
-// its secret key file. An interrupted rekey resumes when a server next starts.
+// passwords with a new key. A server whose database cannot be shared with
+// other servers also replaces its secret key file. An interrupted rekey
+// resumes when a server next starts.
 var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{
 	Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin,
 }

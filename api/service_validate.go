@@ -49,8 +49,8 @@ func (s Service) validateDatabases(v validator) {
 	}
 	v.check(len(s.Databases) == 0 || s.Container.NetworkMode == "", "databases",
 		"cannot be combined with network_mode, because the service must join the database's network")
-	// Docker resolves these names for every app on a database's network, before it asks
-	// any other DNS server.
+	// Docker resolves these names for every app on a database's network, before
+	// it queries any other DNS server.
 	for field, name := range sortedMap(map[string]string{"name": s.Container.Name, "hostname": s.Container.Hostname}) {
 		v.check(len(s.Databases) == 0 || !strings.Contains(name, "."), "container."+field,
 			"cannot contain a dot if the service links to a database, "+

@@ -20,8 +20,8 @@ type AppSpec struct {
 	// Copy the services' images into the built-in registry on each deploy, so that
 	// nodes need no access to other registries.
 	Mirror bool `json:"mirror,omitempty"`
-	// The repository that the spec was loaded from. A deploy without a definition
-	// loads it from there again.
+	// The repository that the spec was loaded from. A deploy request that
+	// includes no spec reloads the spec from this repository.
 	Source *ComposeSource `json:"source,omitempty"`
 	// True if values were removed, leaving only the structure. A redacted spec
 	// cannot be deployed.
@@ -209,7 +209,7 @@ type PullPolicy string
 const (
 	// Fail instead of falling back to a cached image.
 	PullAlways PullPolicy = "always"
-	// Use the node's image if it has one with the tag.
+	// Use the node's local image if one has the tag.
 	PullMissing PullPolicy = "missing"
 	// Never contact a registry.
 	PullNever PullPolicy = "never"

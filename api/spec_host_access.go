@@ -84,15 +84,15 @@ var (
 // included because the engine matches names before ID prefixes, so such a name
 // could shadow another container's ID.
 var (
-	reservedName  = anyOf(`(?i)beckon[-_].*`, `[0-9a-f]{12,64}`)
-	reservedLabel = anyOf(`(?is)(beckon\.|com\.docker\.|io\.podman\.|io\.containers\.|podman_).*`)
+	isReservedName  = anyOf(`(?i)beckon[-_].*`, `[0-9a-f]{12,64}`)
+	isReservedLabel = anyOf(`(?is)(beckon\.|com\.docker\.|io\.podman\.|io\.containers\.|podman_).*`)
 )
 
 // confinedFields reports, for each option that is harmless only with certain
 // values, whether it has such a value.
 func (c ContainerOptions) confinedFields() map[string]bool {
 	return map[string]bool{
-		"name":   !reservedName(c.Name),
+		"name":   !isReservedName(c.Name),
 		"labels": noReservedLabels(c.Labels),
 		"tmpfs": every(maps.Values(c.Tmpfs), func(options string) bool {
 			return every(strings.SplitSeq(options, ","), isSafeTmpfsOption)
@@ -112,7 +112,7 @@ func (c ContainerOptions) confinedFields() map[string]bool {
 }
 
 func noReservedLabels(labels map[string]string) bool {
-	return every(maps.Keys(labels), func(key string) bool { return !reservedLabel(key) })
+	return every(maps.Keys(labels), func(key string) bool { return !isReservedLabel(key) })
 }
 
 // writableSources returns the set of file sources that any service can write to.

@@ -18,7 +18,7 @@ var Stream = RawEndpoint{
 const (
 	StreamOpening   = "opening"   // first event; more follow immediately
 	StreamCursors   = "cursors"   // sent on connect and whenever the cursors change
-	StreamOpen      = "open"      // follows the first cursors; shows that nothing is buffering
+	StreamOpen      = "open"      // follows the first cursors event; shows that no proxy is buffering
 	StreamReconnect = "reconnect" // maximum stream age reached; reconnect immediately
 	StreamReplaced  = "replaced"  // the node opened a newer stream
 	StreamRevoked   = "revoked"   // hint only; the next request confirms the revocation

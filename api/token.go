@@ -24,8 +24,9 @@ type CreateJoinTokenRequest struct {
 	Labels Labels `json:"labels,omitempty"`
 	// Lifetime in seconds. Default: 3600. Maximum: 30 days.
 	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..2592000"`
-	// ID or name of a node to revoke when the new one joins. It may already be revoked,
-	// and must be of the same kind. A Kubernetes cluster passes on its inventory scope.
+	// ID or name of a node to revoke when the new one joins. That node may
+	// already be revoked, and must be of the same kind. A new Kubernetes cluster
+	// inherits its inventory scope.
 	Replaces string `json:"replaces,omitempty"`
 	// Allow the join even if an active node has the same machine ID.
 	AllowMachineReuse bool `json:"allow_machine_reuse,omitempty"`

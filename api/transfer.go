@@ -9,13 +9,14 @@ import (
 // Transfer limits. See PROTOCOL.md, "Transfers".
 const (
 	// TransferChunkBytes is the size of every chunk of a transfer but the last.
-	// Even when encrypted, a chunk passes a proxy with a 1 MB body limit.
+	// Even when encrypted, a chunk fits within a proxy's 1 MB body limit.
 	TransferChunkBytes = 896 << 10
 	// TransferTTL is how long the server retains an upload or an export.
 	TransferTTL = 24 * time.Hour
 )
 
-// A Transfer is a temporary file on its way between an operator and a node.
+// A Transfer is a temporary file that the server passes between an operator
+// and a node.
 type Transfer struct {
 	ID string `json:"id"`
 	// Bytes stored so far, which is the offset of the next chunk.
@@ -67,7 +68,7 @@ var PutTransferContent = RawEndpoint{
 	Params: PutTransferRequest{}, Response: Transfer{}, Errors: []Code{NotFound, Conflict, InvalidState, TooLarge},
 }
 
-// PutTransferRequest positions a part of an upload.
+// PutTransferRequest specifies the position of a part within an upload.
 type PutTransferRequest struct {
 	ID string `path:"id" json:"-"`
 	// Position of the part in the unencrypted file, in bytes. The request fails

@@ -6,8 +6,8 @@ import (
 )
 
 // GetUpgrade returns an envelope that contains the calling node's [UpgradeDocument].
-// It accepts every protocol version and never changes, so that an outdated agent
-// can upgrade. See PROTOCOL.md, "Agent upgrades".
+// The endpoint accepts every protocol version and its format never changes,
+// so that an outdated agent can upgrade. See PROTOCOL.md, "Agent upgrades".
 var GetUpgrade = Endpoint[DocumentRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/upgrade", AnyProtocol: true,
 }
@@ -32,8 +32,9 @@ type DesiredVersion struct {
 }
 
 // PostUpgradeReport reports the progress or outcome of an upgrade request. Like
-// [GetUpgrade], it accepts every protocol version and never changes. A report about
-// a request that is no longer the node's is accepted and ignored.
+// [GetUpgrade], it accepts every protocol version and its format never
+// changes. A report about anything but the node's current upgrade request is
+// accepted and ignored.
 var PostUpgradeReport = Endpoint[UpgradeReport, UpgradeReportResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/upgrade/report", AnyProtocol: true,
 }
@@ -63,11 +64,11 @@ const (
 	UpgradeTrial       UpgradeState = "trial"       // the new version runs but is not yet confirmed
 	UpgradeSucceeded   UpgradeState = "succeeded"   // the new version is confirmed
 	UpgradeFailed      UpgradeState = "failed"      // the agent did not switch
-	UpgradeRolledBack  UpgradeState = "rolled_back" // the agent switched, and the previous version returned
+	UpgradeRolledBack  UpgradeState = "rolled_back" // the agent switched, then reverted to the previous version
 )
 
-// Terminal reports whether s is an outcome. A request that succeeded can still be
-// rolled back if the new version later fails to start.
+// Terminal reports whether the upgrade has finished. A request that succeeded
+// can still be rolled back if the new version later fails to start.
 func (s UpgradeState) Terminal() bool {
 	return s == UpgradeSucceeded || s == UpgradeFailed || s == UpgradeRolledBack
 }
@@ -83,9 +84,9 @@ type NodeUpgrade struct {
 }
 
 // UpgradeAgents starts a rollout that moves the selected nodes to an agent release,
-// which may be older than theirs. The rollout endpoints show and control it. A node
-// that is offline when the rollout completes upgrades when it returns. With dry_run,
-// it returns 200 and changes nothing.
+// which may be older than their current version. The rollout endpoints show
+// and control it. A node that is offline when the rollout completes upgrades
+// when it returns. With dry_run, it returns 200 and changes nothing.
 var UpgradeAgents = Endpoint[UpgradeAgentsRequest, UpgradeAgentsResponse]{
 	Method: http.MethodPost, Path: "/api/v1/upgrades", Scope: ScopeAdmin,
 	Status: http.StatusCreated, AltStatuses: []int{http.StatusOK},

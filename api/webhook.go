@@ -80,8 +80,8 @@ type DeleteWebhookRequest struct {
 
 // DeliverWebhook receives an event from GitHub, GitLab or Gitea, authenticated by
 // the webhook's secret. It returns 202 if a push started a build, and 200 if the
-// event was ignored. The event only selects whether to deploy: the server always
-// fetches the repositories and refs that the app names.
+// event was ignored. The event only determines whether to deploy: the server
+// always fetches the repositories and refs that the app names.
 var DeliverWebhook = RawEndpoint{
 	Method: http.MethodPost, Path: "/api/v1/webhooks/{id}", Public: true,
 	RequestContentType: "application/octet-stream", ContentType: "application/json",

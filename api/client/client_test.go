@@ -56,7 +56,8 @@ func stubClient(t *testing.T, status string, header string, body string) *client
 	})
 }
 
-// callAck calls the Ack endpoint, where a false success would do the most harm.
+// callAck calls the Ack endpoint, because mistaking a proxy's response to it
+// for a success would let a command run without permission.
 func callAck(t *testing.T, c *client.Client) (api.AckResponse, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -18,9 +18,10 @@ import (
 )
 
 // DownloadTransfer writes a complete export to w. It resumes after temporary
-// failures, and returns [ErrDigestMismatch] if what it wrote is not the export.
-// progress, if not nil, receives the number of bytes written so far. Other errors
-// are the same as for [Call], or come from w.
+// failures, and returns [ErrDigestMismatch] if the written data does not
+// match the export's digest. progress, if not nil, receives the number of
+// bytes written so far. Other errors are the same as for [Call], or come from
+// w.
 func DownloadTransfer(
 	ctx context.Context, c *Client, id string, w io.Writer, progress func(bytes int64),
 ) (api.Transfer, error) {
@@ -70,8 +71,8 @@ func (c *Client) Get(ctx context.Context, path string, header http.Header) (*htt
 	return nil, ResponseError(resp, body)
 }
 
-// Download fetches a file of known size and digest in short ranges, which pass
-// proxies that buffer responses or limit their size.
+// Download fetches a file of known size and digest in short ranges, which
+// work through proxies that buffer responses or limit their size.
 type Download struct {
 	Source    Getter
 	Path      string
@@ -87,9 +88,10 @@ func (d Download) ToWriter(ctx context.Context, w io.Writer) error {
 	return d.resume(ctx, w, strings.NewReader(""))
 }
 
-// ToFile appends what is missing from f, which was just opened for reading and
-// writing. If what f held turns out to be corrupt, it starts over. It returns
-// [ErrDigestMismatch] if the download is corrupt.
+// ToFile resumes the download into f, which must be open for reading and
+// writing and positioned at its start. If the existing content of f turns out
+// to be corrupt, ToFile starts over. It returns [ErrDigestMismatch] if the
+// download is corrupt.
 func (d Download) ToFile(ctx context.Context, f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -107,11 +109,12 @@ func (d Download) ToFile(ctx context.Context, f *os.File) error {
 	return d.resume(ctx, f, f)
 }
 
-// resume reads the start of the file from have and writes the rest to w. It returns
-// [ErrDigestMismatch] if together they are not the file.
-func (d Download) resume(ctx context.Context, w io.Writer, have io.Reader) error {
+// resume reads the already downloaded part of the file from partial and
+// writes the rest to w. It returns [ErrDigestMismatch] if the two parts
+// together do not match the digest.
+func (d Download) resume(ctx context.Context, w io.Writer, partial io.Reader) error {
 	sum := sha256.New()
-	offset, err := io.Copy(sum, have)
+	offset, err := io.Copy(sum, partial)
 	if err != nil {
 		return err
 	}
@@ -134,8 +137,8 @@ func (d Download) resume(ctx context.Context, w io.Writer, have io.Reader) error
 	return nil
 }
 
-// fetchRange requests the next range. If a proxy drops the Range header, it skips
-// what out already has and copies all the rest.
+// fetchRange requests the next range. If a proxy drops the Range header, it
+// skips the bytes already written to out and copies the rest of the file.
 func (d Download) fetchRange(ctx context.Context, out *progressWriter) error {
 	end := min((out.offset/d.RangeSize+1)*d.RangeSize, d.Size)
 	resp, err := d.Source.Get(ctx, d.Path, http.Header{"Range": {fmt.Sprintf("bytes=%d-%d", out.offset, end-1)}})
@@ -143,7 +146,8 @@ func (d Download) fetchRange(ctx context.Context, out *progressWriter) error {
 		return err
 	}
 	defer resp.Body.Close()
-	// Proxies may weaken the tag. The digest check makes that harmless.
+	// Proxies may turn the ETag into a weak one. The digest check makes that
+	// harmless.
 	if etag := resp.Header.Get("ETag"); strings.TrimPrefix(etag, "W/") != api.FileETag(d.SHA256) {
 		return fmt.Errorf("unexpected ETag %q: the response may be from a proxy", sanitizeForLog(etag, 100))
 	}

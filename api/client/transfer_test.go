@@ -59,17 +59,17 @@ func TestDownload(t *testing.T) {
 	}
 	const all, repeated = "0-9 10-19 20-24", "0-9 10-19 10-19 20-24"
 	for name, tt := range map[string]struct {
-		have       string
+		partial    string
 		server     rangeServer
 		wantRanges string
 		wantErr    error
 	}{
 		"new":              {wantRanges: all},
-		"partial":          {have: content[:13], wantRanges: "13-19 20-24"},
-		"complete":         {have: content},
-		"corrupt partial":  {have: content[:20] + "X", wantRanges: "21-24 " + all},
-		"partial too long": {have: content + "X", wantRanges: all},
-		"range ignored":    {have: content[:13], server: rangeServer{noRanges: true}, wantRanges: "13-19"},
+		"partial":          {partial: content[:13], wantRanges: "13-19 20-24"},
+		"complete":         {partial: content},
+		"corrupt partial":  {partial: content[:20] + "X", wantRanges: "21-24 " + all},
+		"partial too long": {partial: content + "X", wantRanges: all},
+		"range ignored":    {partial: content[:13], server: rangeServer{noRanges: true}, wantRanges: "13-19"},
 		"earlier start": {wantRanges: all, server: rangeServer{edit: second(func(r *http.Response) {
 			r.Header.Set("Content-Range", "bytes 5-19/25")
 			r.Body = body(content[5:20])
@@ -114,7 +114,7 @@ func TestDownload(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				path := filepath.Join(t.TempDir(), "file")
-				err := os.WriteFile(path, []byte(tt.have), 0o600)
+				err := os.WriteFile(path, []byte(tt.partial), 0o600)
 				f, openErr := os.OpenFile(path, os.O_RDWR, 0)
 				if err != nil || openErr != nil {
 					t.Fatal(err, openErr)

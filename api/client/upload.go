@@ -13,7 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// operatorRetryFor is how long an operator's transfer may make no progress.
+// operatorRetryFor is how long to retry an operator's transfer that makes no
+// progress.
 const operatorRetryFor = 2 * time.Minute
 
 // UploadTransfer uploads the content of r, whose size need not be known, as a new
@@ -46,7 +47,7 @@ func (u operatorUpload) Status(ctx context.Context) (api.Transfer, error) {
 
 func (u operatorUpload) Put(ctx context.Context, offset int64, chunk []byte, last bool) (api.Transfer, error) {
 	params := api.PutTransferRequest{ID: u.id, Offset: offset, Complete: last}
-	// The transport may still be reading the body after it returns.
+	// Copy the chunk: the transport may still be reading it after Put returns.
 	return Put[api.Transfer](ctx, u.client, api.PutTransferContent, params, bytes.Clone(chunk))
 }
 
@@ -89,11 +90,12 @@ func SendChunks(ctx context.Context, target ChunkTarget, r io.Reader, o Transfer
 	return t, nil
 }
 
-// sendChunk makes sure that the target, whose last known state is t, has a chunk.
+// sendChunk uploads the chunk at offset unless the target has already stored
+// it. t is the target's last known state.
 func sendChunk(
 	ctx context.Context, target ChunkTarget, t api.Transfer, offset int64, chunk []byte, o TransferOptions,
 ) (api.Transfer, error) {
-	stale := false // a failed request may have taken effect
+	stale := false // t may be outdated, because a failed request may have taken effect
 	err := o.Retry(ctx, func(ctx context.Context) (err error) {
 		if stale {
 			if t, err = target.Status(ctx); err != nil {

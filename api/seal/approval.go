@@ -36,8 +36,8 @@ const (
 // NewApprovalCode generates a code with 40 bits of entropy.
 func NewApprovalCode() ApprovalCode { return DeriveApprovalCode([]byte(rand.Text())) }
 
-// DeriveApprovalCode returns the code that belongs to secret, such as a private
-// key, for an agent that must not store the code itself. The code reveals nothing
+// DeriveApprovalCode derives a code from secret, such as a private key. It is
+// for agents that must not store the code itself. The code reveals nothing
 // useful about the secret.
 func DeriveApprovalCode(secret []byte) ApprovalCode {
 	mac := hmac.New(sha256.New, secret)

@@ -148,11 +148,11 @@ func TestRequestVectors(t *testing.T) {
 		r, public := c.Request.request(), ed25519.PublicKey(c.PublicKey)
 		_, err := VerifyRequest(r, time.Unix(c.Now, 0), func(string) (ed25519.PublicKey, error) { return public, nil })
 		if !hasCode(err, c.Error) || !public.Equal(publicKeyFromSeed(c.Seed)) {
-			t.Errorf("%s: VerifyRequest() = %v, want error %q; %s", c.Name, err, c.Error, updateHint)
+			t.Errorf("%s: VerifyRequest() = %v, want error %q; %s", c.Name, err, c.Error, formatHint)
 		}
 		covered, _ := requestComponents(r)
 		if err == nil && c.Base != signatureBaseFromHeader(r.Header, covered, tagAgent) {
-			t.Errorf("%s: signature base mismatch; %s", c.Name, updateHint)
+			t.Errorf("%s: signature base mismatch; %s", c.Name, formatHint)
 		}
 	}
 }
@@ -240,11 +240,11 @@ func TestResponseVectors(t *testing.T) {
 		_, err := VerifyResponse(resp, r, Keys{c.KeyID: public})
 		if (err != nil) != (c.Error == "intermediary") ||
 			!public.Equal(publicKeyFromSeed(c.Seed)) || KeyID(public) != c.KeyID {
-			t.Errorf("%s: VerifyResponse() = %v, want error %q; %s", c.Name, err, c.Error, updateHint)
+			t.Errorf("%s: VerifyResponse() = %v, want error %q; %s", c.Name, err, c.Error, formatHint)
 		}
 		covered, _ := responseComponents(resp.Header, r, c.Response.Status)
 		if err == nil && c.Base != signatureBaseFromHeader(resp.Header, covered, tagServer) {
-			t.Errorf("%s: signature base mismatch; %s", c.Name, updateHint)
+			t.Errorf("%s: signature base mismatch; %s", c.Name, formatHint)
 		}
 	}
 }

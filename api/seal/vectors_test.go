@@ -57,8 +57,8 @@ func loadVectors[C any](t testing.TB, name string, generate func() []C) []C {
 	return cases
 }
 
-// updateHint is appended to failure messages.
-const updateHint = "existing formats must not change; see docs/compatibility.md"
+// formatHint is appended to failure messages.
+const formatHint = "existing formats must not change; see docs/compatibility.md"
 
 // hexBytes is a byte slice that is hex-encoded in JSON.
 type hexBytes []byte
@@ -164,7 +164,7 @@ func TestEnvelopeVectors(t *testing.T) {
 		input := signingInput(c.Tag, c.NodeID, c.Envelope.Seq, []byte(c.Envelope.Data))
 		if !hasCode(err, c.Error) || err == nil && !bytes.Equal(input, c.Input) ||
 			!public.Equal(publicKeyFromSeed(c.Seed)) {
-			t.Errorf("%s: Verify() = %v, want error %q and matching bytes; %s", c.Name, err, c.Error, updateHint)
+			t.Errorf("%s: Verify() = %v, want error %q and matching bytes; %s", c.Name, err, c.Error, formatHint)
 		}
 	}
 }
@@ -311,7 +311,7 @@ func TestTrustVectors(t *testing.T) {
 		trusted, _, err := VerifyTrustDocument(c.Envelope, c.NodeID, c.Pin)
 		if !hasCode(err, c.Error) || err == nil && !slices.Equal(trusted.Pins(), c.TrustedPins) {
 			t.Errorf("%s: VerifyTrustDocument() = %v, %v; want %v, error %q; %s",
-				c.Name, trusted.Pins(), err, c.TrustedPins, c.Error, updateHint)
+				c.Name, trusted.Pins(), err, c.TrustedPins, c.Error, formatHint)
 		}
 	}
 }
@@ -400,11 +400,11 @@ func TestSealVectors(t *testing.T) {
 		plaintext, err := Open(key, c.info(), c.Sealed)
 		if !hasCode(err, c.Error) || err == nil && string(plaintext) != c.Plaintext {
 			t.Errorf("%s: Open() = %q, %v; want %q, error %q; %s",
-				c.Name, plaintext, err, c.Plaintext, c.Error, updateHint)
+				c.Name, plaintext, err, c.Plaintext, c.Error, formatHint)
 		}
 		if !bytes.Equal(c.info(), c.Info) || !bytes.Equal(key.PublicKey().Bytes(), c.PublicKey) ||
 			KeyID(key.PublicKey()) != c.KeyID {
-			t.Errorf("%s: info, public key or key ID mismatch; %s", c.Name, updateHint)
+			t.Errorf("%s: info, public key or key ID mismatch; %s", c.Name, formatHint)
 		}
 	}
 }
@@ -441,7 +441,7 @@ func TestApprovalVectors(t *testing.T) {
 		if !hasCode(err, c.Error) || code != c.Code ||
 			err == nil && !code.Matches(ed25519.PublicKey(c.PublicKey), c.Hash) {
 			t.Errorf("ParseApprovalCode(%q) = %q, %v; want %q and a matching hash; %s",
-				c.Input, code, err, c.Code, updateHint)
+				c.Input, code, err, c.Code, formatHint)
 		}
 	}
 }
