@@ -145,7 +145,7 @@ func (a *actionTester) testNodes() {
 	a.expectText(node, "Cordon Drain")
 	a.do(settings, "node/settings", "tier=0", "interval=60")
 	a.do(settings, "node/settings", "level=debug")
-	a.expectText(settings, "0: read-only Metrics interval 60 seconds Log level Debug")
+	a.expectText(settings, "0: observe (read-only) Metrics interval 60 seconds Log level Debug")
 	a.do(settings, "node/signed", "signed=true")
 	a.expectText(settings, "TLS interception Allowed")
 	a.do(settings, "node/revoke")

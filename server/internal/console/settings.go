@@ -27,7 +27,8 @@ func loadSettings(r *request) settingsPage {
 
 // tiers are the privilege levels that limit which commands a node accepts.
 var tiers = form.Options(
-	"0", "0: read-only", "1", "1: start and stop apps", "2", "2: deploy apps", "3", "3: full control")
+	"0", "0: observe (read-only)", "1", "1: operate (start and stop apps)",
+	"2", "2: deploy (no host access)", "3", "3: manage (full control)")
 
 func describeTier(tier *int) string {
 	if tier == nil || *tier < 0 || *tier >= len(tiers) {
@@ -44,7 +45,7 @@ var settingsFields = []form.Field{
 	{Name: "interval", Label: "Seconds between metrics samples", Type: "number", Placeholder: "Default"},
 	{Name: "level", Label: "Log level", Options: form.Options(
 		"", "Default", "debug", "Debug", "info", "Info", "warn", "Warn", "error", "Error")},
-	{Name: "servers", Label: "Server URLs", Type: "textarea", Help: "One per line, in failover order."},
+	{Name: "servers", Label: "Fallback URLs", Type: "textarea", Help: "One per line, in failover order."},
 }
 
 func fillSettings(d *dialog, s api.Settings) {
