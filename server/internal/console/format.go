@@ -146,8 +146,5 @@ func formatInlineCode(s string) template.HTML {
 	return template.HTML(backtickPattern.ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
 }
 
-// shortIDs abbreviates the IDs in a server message. A token without a name reads
-// "token 9feb79".
-func shortIDs(s string) string {
-	return strings.ReplaceAll(idPattern.ReplaceAllString(s, "${1}…$2"), "opt_…", "token ")
-}
+// shortIDs abbreviates the IDs in a server message.
+func shortIDs(s string) string { return idPattern.ReplaceAllString(s, "${1}…$2") }
