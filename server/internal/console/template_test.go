@@ -3,6 +3,7 @@ package console
 import (
 	"io/fs"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,5 +56,16 @@ func TestTemplatesReferToEveryAction(t *testing.T) {
 	}
 	for name := range unused {
 		t.Errorf("no template refers to action %s", name)
+	}
+}
+
+func TestDiffShowsChangedUploads(t *testing.T) {
+	var b strings.Builder
+	diff := loadTemplates(time.Now, false)[sharedTemplates]().Lookup("diff")
+	if err := diff.Execute(&b, []api.Change{{Path: "files.site", Op: "change"}}); err != nil {
+		t.Fatal(err)
+	}
+	if got := b.String(); !strings.Contains(got, "~ files.site: contents changed") || strings.Contains(got, "<del>") {
+		t.Errorf("diff = %s, want one line about changed contents", got)
 	}
 }
