@@ -66,7 +66,7 @@ func Outdated(t testing.TB, v string) string {
 // exits with code 1 when it is run.
 type Behavior struct {
 	Hang           bool           // run blocks forever and ignores SIGTERM
-	HangInSelfTest bool           // so does self-test
+	HangInSelfTest bool           // self-test blocks forever and ignores SIGTERM
 	SelfTest       map[string]any // replaces fields of the self-test's output
 	Log            string         // file to which each start appends its subcommand and a newline
 }

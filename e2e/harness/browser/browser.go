@@ -162,7 +162,8 @@ func (b *Browser) SetColorScheme(scheme string) {
 // Screenshot writes a PNG image of the whole page.
 func (b *Browser) Screenshot(path string) {
 	b.t.Helper()
-	// Enlarging the viewport, unlike capturing beyond it, also extends fixed elements.
+	// Enlarge the viewport instead of capturing beyond it, so that elements with
+	// a fixed position also extend to the bottom of the page.
 	if full := Eval[int64](b, "document.documentElement.scrollHeight"); full > height {
 		run(b, chromedp.EmulateViewport(b.width, full))
 		defer b.SetWidth(b.width)

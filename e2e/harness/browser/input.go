@@ -82,7 +82,7 @@ func (b *Browser) Download(label, filename string) string {
 	b.Click(label)
 	var data []byte
 	wait.For(b.t, "the download", func() (err error) {
-		data, err = os.ReadFile(filepath.Join(dir, filename)) // it has another name until it is complete
+		data, err = os.ReadFile(filepath.Join(dir, filename)) // Chromium renames the file when it is complete
 		return err
 	})
 	return string(data)

@@ -11,7 +11,7 @@ import (
 type Debs struct{ Server, Agent string }
 
 // Packages builds Debian packages from the beckon and beckon-agent binaries in
-// binDir. version applies to the packages; the binaries keep their own.
+// binDir. version sets the version of the packages, but not that of the binaries.
 func Packages(t testing.TB, binDir, version string) Debs {
 	t.Helper()
 	dist := Release(t, binDir, version, "-images=false")

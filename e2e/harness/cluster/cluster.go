@@ -53,7 +53,7 @@ type Cluster struct {
 	ProxyCA        string           // the --proxy-ca of agents if the load balancer terminates TLS
 
 	t         testing.TB
-	sharedEnv []string // of all servers
+	sharedEnv []string // environment common to all servers
 	secretKey []byte
 	joinURL   string // overrides the URL of join tokens
 	logDir    string

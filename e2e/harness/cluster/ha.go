@@ -24,12 +24,14 @@ type HAConfig struct {
 	// LoadBalancer is the mode of the HAProxy that listens on the cluster's addresses.
 	// If it is empty, the first server listens on them.
 	LoadBalancer haproxy.Mode
-	// Database is the URL of an empty database (default: on a private server).
+	// Database is the URL of an empty database. By default, the cluster starts its
+	// own PostgreSQL server.
 	Database string
 }
 
-// HAFromEnv returns the configuration that $BECKON_TEST_HA selects for clusters that
-// have none: "passthrough", "termination", or nil for a single server.
+// HAFromEnv returns the default for [Config.HA]. $BECKON_TEST_HA selects the load
+// balancer's mode, "passthrough" or "termination". If it is unset, HAFromEnv returns
+// nil, which means a single server.
 func HAFromEnv() *HAConfig {
 	if mode := os.Getenv("BECKON_TEST_HA"); mode != "" {
 		return &HAConfig{LoadBalancer: haproxy.Mode(mode)}
@@ -92,7 +94,7 @@ func NewSecretKey() []byte {
 }
 
 // NewServer adds a server with an empty data directory to [Cluster.Servers], without
-// starting it. The load balancer knows only the first two.
+// starting it. The load balancer sends requests only to the first two servers.
 func (c *Cluster) NewServer(name string) *Server {
 	c.t.Helper()
 	dir := c.t.TempDir()
@@ -157,8 +159,8 @@ func (c *Cluster) operatorClient(addr, caFile, serverName string) (url string, _
 	}
 }
 
-// expectBalanced fails the test if a backend sent a fair number of requests, and all
-// of them to one server.
+// expectBalanced fails the test if an HAProxy backend sent at least four requests,
+// all of them to the same server.
 func (c *Cluster) expectBalanced() {
 	for _, backend := range []string{haproxy.Agents, haproxy.Operators} {
 		a, b := c.LoadBalancer.Requests(backend, "a"), c.LoadBalancer.Requests(backend, "b")

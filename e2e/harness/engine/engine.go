@@ -57,7 +57,7 @@ func New(t testing.TB, kind Kind) *Engine {
 }
 
 // NewClient returns an engine whose daemon the caller starts, listening at Host.
-// It supports only the methods that use the engine's API.
+// Only the methods that use the engine's API work on the result.
 func NewClient(t testing.TB) *Engine {
 	t.Helper()
 	return newStopped(t, Docker, nil)

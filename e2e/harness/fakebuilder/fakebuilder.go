@@ -86,7 +86,7 @@ func (b *Builder) Next(t testing.TB) (task *Task) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if len(b.pending) == 0 {
-			return fmt.Errorf("none has followed the first %d", len(b.seen))
+			return fmt.Errorf("no new command after the %d already handled", len(b.seen))
 		}
 		task, b.pending = b.pending[0], b.pending[1:]
 		return nil
@@ -154,7 +154,7 @@ func (task *Task) finish(result api.Result) {
 }
 
 // Push stores an image without layers in a server's registry, as docker push would.
-// origin is that of the operator listener.
+// origin is the base URL of the server's operator listener.
 func Push(t testing.TB, c *http.Client, origin, token, repository, tag string) {
 	t.Helper()
 	send := func(method, target, contentType, body string) *http.Response {

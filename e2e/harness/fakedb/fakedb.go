@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// UsedBytes is the size that every database reports. One whose storage limit is
-	// not higher is read-only.
+	// UsedBytes is the size that every database reports. A database is read-only if
+	// its storage limit is at most UsedBytes.
 	UsedBytes = 1 << 30
 	// InvalidDumpURL is the prefix of the URLs whose import fails, at line 2.
 	InvalidDumpURL = "https://dumps.example.com/invalid.sql"
@@ -38,7 +38,7 @@ const (
 type Node struct {
 	stateDir string
 
-	mu        sync.Mutex // never held during a request, which would stop a fake clock
+	mu        sync.Mutex // holding it during a request would stop a fake clock
 	databases map[string]*database
 	backups   map[string][]byte
 }

@@ -126,7 +126,7 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			writeError(w, http.StatusBadRequest,
 				"client version 1.41 is too new. Maximum supported API version is 1.24")
 		}
-	case mode != Healthy: // also breaks connections opened earlier
+	case mode != Healthy: // also fails requests on connections that are already open
 		panic(http.ErrAbortHandler)
 	case path == "images/create" && strings.Contains(r.FormValue("fromImage"), "unreachable"):
 		<-r.Context().Done()

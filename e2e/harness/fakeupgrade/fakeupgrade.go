@@ -23,8 +23,8 @@ type Node struct {
 	client  *client.Client // has the credentials of the latest heartbeat
 }
 
-// Wrap returns a transport for agent.Config.WrapTransport. It tells the server that
-// the agent accepts upgrades, and withholds the requests from the agent.
+// Wrap returns a transport for agent.Config.WrapTransport. It reports to the server
+// that the agent accepts upgrades, and withholds upgrade requests from the agent.
 func (n *Node) Wrap(next http.RoundTripper) http.RoundTripper { return transport{n, next} }
 
 type transport struct {

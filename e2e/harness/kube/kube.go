@@ -35,10 +35,10 @@ const unschedulable = "beckon-test-unschedulable"
 // Cluster is a Kubernetes cluster to which the test has administrator access.
 type Cluster struct {
 	API    *kubetest.Server // nil for a real cluster
-	BinDir string           // contains beckon-kube-agent (default: that of package suite)
+	BinDir string           // contains beckon-kube-agent (default: suite.BinDir)
 
 	t          testing.TB
-	suffix     string // of names in a real cluster
+	suffix     string // appended to names in a real cluster
 	kubeconfig string // path
 	config     *rest.Config
 	client     *http.Client
@@ -97,8 +97,8 @@ func must(t testing.TB, err error) {
 // cluster, it appends a suffix that is unique to the test.
 func (c *Cluster) Name(base string) string { return base + c.suffix }
 
-// Owns reports whether a name is the result of [Cluster.Name]. In a test API server,
-// all names are.
+// Owns reports whether a name is the result of [Cluster.Name]. With a test API
+// server, it always returns true.
 func (c *Cluster) Owns(name string) bool { return strings.HasSuffix(name, c.suffix) }
 
 // Apply creates or updates objects with server-side apply. In a real cluster, it

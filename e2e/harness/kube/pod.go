@@ -57,7 +57,7 @@ func (r *Release) readTemplate() podTemplate {
 	return deployment.Spec.Template
 }
 
-// StartPod stops the current pod, if any, and starts a new one with no files from it.
+// StartPod stops the current pod, if any, and starts a new one with fresh files.
 // env holds additional KEY=VALUE pairs. The agent is not restarted if it exits. Its log
 // is printed if the test fails.
 func (r *Release) StartPod(t testing.TB, env ...string) *proc.Process {

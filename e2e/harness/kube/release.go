@@ -24,7 +24,7 @@ type Release struct {
 	Namespace     cluster.Namespace // Linux namespace to run the agent in; nil means the host's
 
 	cluster  *Cluster
-	template podTemplate // of Pod
+	template podTemplate // the template that Pod was started from
 	root     string      // directory with the files that are mounted into Pod
 }
 
@@ -119,7 +119,7 @@ func (r *Release) Upgrade(t testing.TB, command string) {
 	}
 }
 
-// Set is like [Release.Upgrade], and changes one value. It has the form KEY=VALUE.
+// Set is like [Release.Upgrade], but changes a single value, given as KEY=VALUE.
 func (r *Release) Set(t testing.TB, value string) {
 	t.Helper()
 	r.Upgrade(t, "helm upgrade "+r.Name+" CHART --namespace "+r.KubeNamespace+

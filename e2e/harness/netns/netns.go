@@ -26,7 +26,7 @@ type Namespace struct {
 	ExternalIP string // host address unreachable from the namespace; the server listens here
 	InternalIP string // address inside the namespace
 
-	pid  int    // of the process that holds the namespace
+	pid  int    // the process that holds the namespace open
 	path string // /proc/PID/ns/net
 }
 

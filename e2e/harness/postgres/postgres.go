@@ -1,5 +1,6 @@
 // Package postgres runs a private PostgreSQL server that a test can restart or
-// crash. Unlike the shared one of scripts/postgres.sh, it flushes commits to disk.
+// crash. Unlike the shared server that scripts/postgres.sh starts, it flushes
+// commits to disk.
 package postgres
 
 import (
@@ -22,12 +23,12 @@ import (
 // Server is a PostgreSQL server. It retains its address and data across restarts.
 type Server struct {
 	Addr string // 127.0.0.1:PORT
-	URL  string // of an empty database, for a superuser
+	URL  string // connects to an empty database as a superuser
 
 	t       testing.TB
 	binDir  string
 	dir     string
-	owner   *syscall.Credential // nil unless the test runs as root, which PostgreSQL refuses
+	owner   *syscall.Credential // set if the test runs as root, because PostgreSQL refuses to run as root
 	process *proc.Process
 }
 

@@ -79,15 +79,15 @@ func CrashPoints(t testing.TB, dir string) (names []string) {
 	return names
 }
 
-// ReconcilerCrashPoints returns those of the agent's [CrashPoints] that are
-// reached while it changes an app's instances and data.
+// ReconcilerCrashPoints returns the [CrashPoints] that the agent reaches while it
+// changes an app's instances and data.
 func ReconcilerCrashPoints(t testing.TB) []string {
 	t.Helper()
 	return append(CrashPoints(t, "agent/internal/app"), CrashPoints(t, "agent/internal/mount")...)
 }
 
-// UpgradeCrashPoints returns those of the agent's [CrashPoints] that are reached
-// during an upgrade or its rollback.
+// UpgradeCrashPoints returns the [CrashPoints] that the agent reaches during an
+// upgrade or its rollback.
 func UpgradeCrashPoints(t testing.TB) []string {
 	t.Helper()
 	return append(CrashPoints(t, "agent/internal/upgrade"), CrashPoints(t, "agent/internal/launcher")...)

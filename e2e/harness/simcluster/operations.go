@@ -84,7 +84,7 @@ func (sc *Cluster) Restore(backup []byte) {
 	sc.StartServer()
 }
 
-// CountEvents returns how many of [Cluster.Events] have the given kind.
+// CountEvents returns how many of the first 200 events have the given kind.
 func (sc *Cluster) CountEvents(kind string) (n int) {
 	sc.T.Helper()
 	for _, k := range sc.Events("") {

@@ -87,7 +87,8 @@ func (h *Host) DockerFlags() []string {
 func (m *Machine) waitForBoot() {
 	m.t.Helper()
 	wait.For(m.t, m.Name+" to boot", func() error {
-		// "degraded" means that a unit has failed, which is for the test to judge.
+		// "degraded" means that booting has finished but a unit has failed. Some tests
+		// expect that, so it is not an error here.
 		state, err := m.TryRun("systemctl is-system-running --wait")
 		if state == "degraded" {
 			return nil

@@ -71,7 +71,8 @@ func (m *Mesh) listenOnInternet(address string) net.Listener {
 }
 
 // relayToServer connects a node to the server, which runs in the host's namespace.
-// A single server learns the node's address from a PROXY protocol header.
+// Unless the cluster has two servers, it passes the node's address in a PROXY protocol
+// header.
 func (m *Mesh) relayToServer(ctx context.Context, node net.Conn) {
 	defer node.Close()
 	server, err := net.Dial("tcp", m.Server.AgentAddr)
