@@ -81,7 +81,7 @@ func TestKillMatrix(t *testing.T) {
 	}
 }
 
-// This runs one case of TestKillMatrix, which runs only in the full test suite.
+// This runs a single case of TestKillMatrix, as a quicker check.
 func TestUpdateSurvivesAgentKill(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	f := newCrashFixture(t)
@@ -274,8 +274,8 @@ func checkSoleDeployment(b *testbed.Testbed, id string) error {
 }
 
 // The agent loses its connection to the engine while two revisions are running.
-// It waits out a short outage. After a long one, it reports that it does not
-// know the state and undoes the deploy when it can.
+// After a short outage, the deploy continues. After a long outage, the agent reports
+// the state as unknown, and undoes the deploy when the engine is reachable again.
 func TestEngineConnectionLostDuringDeploy(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	b := newProject(t, `

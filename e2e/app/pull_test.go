@@ -164,7 +164,7 @@ func TestOldImagesDoNotFillASmallDisk(t *testing.T) {
 	r := startRegistry(t, b)
 	r.login(b)
 	var ids []string
-	for i := range 9 { // fewer than are retained, but more than fit
+	for i := range 9 { // fewer images than the agent retains, but more than fit on the disk
 		r.addRandomLayer(16 << 20)
 		r.push(fmt.Sprint("v", i), runtime.GOARCH)
 		b.Beckon("deploy")
@@ -174,7 +174,7 @@ func TestOldImagesDoNotFillASmallDisk(t *testing.T) {
 	suite.ExpectContains(t, images, "unrelated", ids[7], ids[8])
 	expectOmits(t, images, ids[0])
 
-	// Nothing that the agent may delete makes up for this file.
+	// With this file on the disk, pruning old images cannot free enough space.
 	if err := os.WriteFile(filepath.Join(dir, "ballast"), make([]byte, 40<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -15,15 +15,16 @@ import (
 const maxConnections = 19_000
 
 // BenchmarkFleet measures a server with each of the fleet sizes. The measurements
-// of a size share one fleet, whose nodes each run one app. Those without a
-// baseline server are compared with a smaller fleet, so their ideal ratio is 1.
+// of a size share one fleet, whose nodes each run one app. Measurements without
+// a baseline server are compared with a smaller fleet, so their ideal ratio is 1.
 func BenchmarkFleet(b *testing.B) {
 	forEachBackend(b, func(b *testing.B, db backend) {
 		forEachSize(b, config.fleetSizes, func(b *testing.B, m *fleetBenchmark) {
 			s := startServer(b, db)
 			emptyRSS := s.rss(b)
 			nodes := s.join(b, m.current.nodes)
-			// The baseline runs beside the server if the connections of both fit.
+			// If the server and the baseline together would exceed maxConnections,
+			// measure the baseline first, by itself.
 			var baseline *pacedSample
 			if 2*len(nodes) > maxConnections {
 				b.Run("PacedBaseline", func(b *testing.B) { baseline = measurePaced(startNoopFleet(b, s, nodes))[0] })
@@ -85,8 +86,8 @@ type fleetBenchmark struct {
 	writeInterval               time.Duration // between the unrelated writes during an operation
 }
 
-// add records results. It compares those without a baseline with the smaller
-// fleet, if that has been measured. Targets apply only to the largest fleet.
+// add records results. A result that has no baseline is compared with the same result
+// in smaller, if there is one. Targets apply only to the largest fleet.
 func (m *fleetBenchmark) add(smaller fleetResults, rows ...result) {
 	for _, r := range rows {
 		m.current.values[r.name] = r.value
@@ -105,7 +106,8 @@ func startNoopFleet(b *testing.B, s *server, nodes []node) *fleet {
 	return startFleet(b, noop, nodes, noop.rss(b))
 }
 
-// pacedSample is the cost of a fleet that only sends its regular requests.
+// pacedSample is the cost of a paced fleet: an idle fleet whose agents send only their
+// periodic requests, at the normal intervals.
 type pacedSample struct {
 	usage
 	rss, rssPerNode float64 // mean over the window, in bytes
@@ -140,8 +142,8 @@ func measurePaced(fleets ...*fleet) (samples []*pacedSample) {
 	return samples
 }
 
-// paced compares a fleet at rest with the same nodes on a no-op server. It
-// measures that baseline too if it is nil and the connections fit.
+// paced compares an idle fleet with the same nodes on a no-op server. It measures both
+// at once if that stays within maxConnections, and otherwise uses baseline.
 func (m *fleetBenchmark) paced(nodes []node, baseline *pacedSample) {
 	m.ensureDeployed()
 	fleets := []*fleet{m.fleet}

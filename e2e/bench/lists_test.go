@@ -21,7 +21,7 @@ type page struct {
 	name, path string
 	want       string // text that the response must contain
 	target     float64
-	summary    bool // summarizes the fleet, so a change may make the next request slower
+	summary    bool // the page summarizes the fleet, so it may be slower after a change
 }
 
 func (p page) metric() string {

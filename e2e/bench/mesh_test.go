@@ -166,7 +166,7 @@ func BenchmarkMeshAddNode(b *testing.B) {
 		enable(i)
 	}
 	f.waitForMesh(size, gateways)
-	time.Sleep(heartbeatInterval) // a heartbeat delivers any cursor that had no nudge
+	time.Sleep(heartbeatInterval) // heartbeats deliver any cursor changes that no nudge announced
 	f.takeMeshFetches()
 
 	start := time.Now()
@@ -219,8 +219,8 @@ func (f *fleet) takeMeshFetches() (documents, bytes float64, nodes int) {
 // simulatedMesh is the state of [simulatedAgent.runMesh].
 type simulatedMesh struct {
 	wakeup                    chan struct{}
-	peersCursor, routesCursor atomic.Int64 // the latest that the server announced
-	peers                     atomic.Int64 // in the last document that was confirmed
+	peersCursor, routesCursor atomic.Int64 // the latest values from the server
+	peers                     atomic.Int64 // number of peers in the last confirmed document
 	fetches, bytes            atomic.Int64
 }
 

@@ -80,7 +80,7 @@ func (d postgresDatabase) cpuTime() (total time.Duration) {
 		return 0
 	}
 	for _, pid := range append(childPIDs(d.postmaster), d.postmaster) {
-		stat, _ := readProcessStat(pid) // a process that exits is added to its parent
+		stat, _ := readProcessStat(pid) // the CPU time of an exited process is added to its parent's
 		total += stat.cpu
 	}
 	return total

@@ -16,7 +16,7 @@ const (
 	rounds         = 3 // alternate Beckon and the baseline to even out machine load
 )
 
-// loadSample is what a saturated server used for a number of operations.
+// loadSample is the CPU time that a saturated server used for a number of operations.
 type loadSample struct {
 	usage
 	ops int64
@@ -29,7 +29,7 @@ func (s *loadSample) microsPerOp(cpu time.Duration) float64 {
 
 func (s *loadSample) perSecond() float64 { return float64(s.ops) / s.elapsed.Seconds() }
 
-// saturate warms up the server, and then adds sampleDuration of its work to s.
+// saturate warms up the server, runs op for sampleDuration and adds the usage to s.
 func (s *loadSample) saturate(b *testing.B, srv *server, op func(worker int) error) {
 	b.Helper()
 	runWorkers(b, warmUpDuration, op)

@@ -324,8 +324,8 @@ func call[Req, Res any](ctx context.Context, a *simulatedAgent, e api.Endpoint[R
 }
 
 // backOff counts a failed request and waits until it may be retried. It returns
-// an error if it must not be. A value on resume shortens a wait that the server
-// did not ask for.
+// an error if the request must not be retried. A value on resume shortens the wait,
+// unless the server sent Retry-After.
 func (a *simulatedAgent) backOff(ctx context.Context, err error, failures int, resume <-chan struct{}) error {
 	if ctx.Err() != nil {
 		return ctx.Err()

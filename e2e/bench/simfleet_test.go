@@ -29,7 +29,7 @@ type fleet struct {
 	cancel context.CancelCauseFunc
 	loops  sync.WaitGroup
 
-	emptyRSS float64 // of the server, before the agents connected
+	emptyRSS float64 // the server's RSS before the agents connected
 	deployed bool
 }
 
@@ -159,7 +159,8 @@ func (f *fleet) ensureDeployed() {
 	}
 }
 
-// noHealthWait has the default batches, but does not wait between them.
+// noHealthWait is a rollout policy with the default batch sizes and no wait between
+// batches.
 var noHealthWait = api.RolloutPolicy{MinHealthyS: new(0)}
 
 // deploy plans a new revision of the app and follows its rollout to all nodes.

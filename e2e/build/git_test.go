@@ -18,7 +18,8 @@ const (
 	webhookSecret = "shared-webhook-secret"
 )
 
-// newPrivateRepo returns an empty repository whose credential the server has.
+// newPrivateRepo returns an empty private repository, and stores its git credential on
+// the server.
 func newPrivateRepo(t *testing.T, b *testbed.Testbed) *gitserver.Repo {
 	t.Helper()
 	repo := gitserver.Start(t).Repo("team/shop")

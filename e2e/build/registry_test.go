@@ -111,7 +111,7 @@ func TestMirroredAppNeedsNoOtherRegistry(t *testing.T) {
 	site.WaitForResponse(8080, "v2")
 }
 
-// The third build reverts the second, so it has the digest of the first.
+// The third build has the same source as the first, so both have the same digest.
 func TestOldImagesAreDeletedAndRetainedOnesAreNot(t *testing.T) {
 	builder, site := newBuilderAndSite(t)
 	site.Engine.Docker("tag", testbed.BusyBox, "example.test/unrelated:1")

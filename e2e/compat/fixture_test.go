@@ -155,7 +155,7 @@ func (f *fixture) checkShop() {
 	}
 }
 
-// deployWorkloads deploys one of everything that must survive an upgrade: the shop,
+// deployWorkloads deploys each kind of workload that must survive an upgrade: the shop,
 // a managed database with a linked app, and a process app behind Caddy.
 func (f *fixture) deployWorkloads(agent release) {
 	f.t.Helper()

@@ -23,7 +23,8 @@ func TestBuildFromGit(t *testing.T) {
 	commit := func(subject, command string) string {
 		return repo.Commit(subject, map[string]string{"Dockerfile": "FROM " + testbed.BusyBox + "\nRUN " + command})
 	}
-	// The log also shows each command, so the tests look for text that only its output has.
+	// The log also shows each command, so the test looks for text that appears only in
+	// the command's output.
 	commit("Never finish", "echo '"+hostileLogLine+"' $((6*7)); while sleep 1; do echo tick $((i+=1)); done")
 
 	b := browser.New(t, bed.Server.URL)

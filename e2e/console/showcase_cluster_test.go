@@ -41,8 +41,8 @@ func (s *showcase) addClusters() {
 	}
 }
 
-// keepReporting returns at the first error. The last scene restores a backup from
-// before the cluster joined.
+// keepReporting reports every 15 seconds until the first error. An error is expected,
+// because the last scene restores a backup from before the cluster joined.
 func keepReporting(ctx context.Context, a *fakekube.Agent) {
 	for {
 		select {

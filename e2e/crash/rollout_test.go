@@ -64,7 +64,7 @@ func TestControllerSurvivesCrashes(t *testing.T) {
 	f.expectSerialCommands(want, 4, 1)
 }
 
-// crashAfter sends a request that leads the server to point, and restarts the
+// crashAfter sends a request that makes the server crash at point, and restarts the
 // server. It ignores the response, which the crash may cut off.
 func crashAfter[Req, Res any](f *fixture, point crashPoint, e api.Endpoint[Req, Res], req Req) {
 	f.t.Helper()

@@ -18,13 +18,13 @@ import (
 // The attacker has a deploy token for the app "evil" and controls its container. The
 // app shares one database with the app "victim", which also has a private one.
 func TestHostileAppCannotAttackOtherApps(t *testing.T) {
-	b := newIsolationBed(t)
+	b := newIsolationFixture(t)
 	b.enableIngress()
 	b.CreateDatabase("shared", "--allow", "victim", "--allow", "evil")
 	b.CreateDatabase("private", "--allow", "victim")
 	victim := b.deployWeb("victim", `ports: ["127.0.0.1:8081:80"]
     x-beckon: {databases: [shared, private], routes: [{host: victim.test, tls: none}]}`)
-	attacker := isolationBed{new(*b.Database), t}
+	attacker := isolationFixture{new(*b.Database), t}
 	attacker.Testbed = new(*b.Testbed)
 	attacker.Env = []string{"BECKON_TOKEN=" + cluster.Must(b.Server, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: "evil", Scope: api.ScopeDeploy, Apps: []string{"evil"}}).Token}
@@ -48,7 +48,7 @@ func TestHostileAppCannotAttackOtherApps(t *testing.T) {
 	b.scanNode(evil, victim)
 }
 
-func (b isolationBed) enableIngress() {
+func (b isolationFixture) enableIngress() {
 	b.t.Helper()
 	b.stopAgent()
 	b.Node.Env = append(b.Node.Env, "PATH="+filepath.Dir(testbed.IngressTool(b.t, "caddy"))+":"+os.Getenv("PATH"))
@@ -57,7 +57,7 @@ func (b isolationBed) enableIngress() {
 	b.Beckon("node", "set", b.Node.Name, "--ingress")
 }
 
-func (b isolationBed) expectResponse(when, host, want string) {
+func (b isolationFixture) expectResponse(when, host, want string) {
 	b.t.Helper()
 	if got := b.Shell("curl -sS -m 10 --noproxy '*' -H 'Host: " + host + "' http://127.0.0.1/ 2>&1 || true"); got != want {
 		b.t.Errorf("%s: response from %s = %q, want %q", when, host, got, want)
@@ -65,7 +65,7 @@ func (b isolationBed) expectResponse(when, host, want string) {
 }
 
 // addressOf returns a container's address on the network of a database or an app.
-func (b isolationBed) addressOf(container, owner string) string {
+func (b isolationFixture) addressOf(container, owner string) string {
 	b.t.Helper()
 	if db, err := cluster.Call(b.Server, api.GetDatabase, api.DatabaseRequest{Database: owner}); err == nil {
 		owner = db.ID
@@ -75,7 +75,7 @@ func (b isolationBed) addressOf(container, owner string) string {
 }
 
 // Docker's DNS server resolves the names of all containers that share a network.
-func (b isolationBed) claimDNSNames(victim string) {
+func (b isolationFixture) claimDNSNames(victim string) {
 	b.t.Helper()
 	const name = "db.example.com"
 	for _, field := range []string{"container_name", "hostname"} {
@@ -91,8 +91,8 @@ func (b isolationBed) claimDNSNames(victim string) {
 }
 
 // Docker ignores the ports of a container without a network, so host_ip can be any
-// address. The agent must not mistake it for the container's.
-func (b isolationBed) redirectProbe() {
+// address. The agent must not send readiness probes to that address.
+func (b isolationFixture) redirectProbe() {
 	b.t.Helper()
 	listener, err := net.Listen("tcp", b.Engine.Network.GatewayIP+":0")
 	if err != nil {
@@ -119,7 +119,7 @@ services:
 
 // spoofARP makes a container take over an address on one of its networks. Adding the
 // address stands in for a TCP stack on a raw socket, which any container can open.
-func (b isolationBed) spoofARP(container, ownIP, targetIP string) {
+func (b isolationFixture) spoofARP(container, ownIP, targetIP string) {
 	b.t.Helper()
 	device := strings.Fields(b.inNetworkOf(container, "ip -oneline address show to "+ownIP))[1]
 	b.inNetworkOf(container, fmt.Sprintf("ip address add %s dev %s; busybox arping -U -c 3 -I %[2]s %[1]s || true",
@@ -129,7 +129,7 @@ func (b isolationBed) spoofARP(container, ownIP, targetIP string) {
 	}
 }
 
-func (b isolationBed) scanNode(evil, victim string) {
+func (b isolationFixture) scanNode(evil, victim string) {
 	b.t.Helper()
 	if got := b.Shell("ss -Hltun | awk '{print $5}' | grep -v ^127 | sort | xargs"); got != "*:443 *:80" {
 		b.t.Errorf("the node listens on %q, want only HTTP and HTTPS", got)
@@ -165,6 +165,6 @@ func (b isolationBed) scanNode(evil, victim string) {
 	}
 	b.Shell("echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet")
 	if !b.connects(evil, "127.0.0.1", "8099") {
-		b.t.Error("the attack on loopback addresses fails even on a node that routes them")
+		b.t.Error("the loopback attack fails even with route_localnet on, so the cases above prove nothing")
 	}
 }

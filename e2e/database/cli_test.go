@@ -24,30 +24,30 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// cliBed is a testbed with the database "orders" and a linked client app.
-type cliBed struct {
+// cliFixture is a testbed with the database "orders" and a linked client app.
+type cliFixture struct {
 	*testbed.Database
 	t *testing.T
 }
 
-// newCLIBed fills the table "items" with enough rows that a dump in any format
+// newCLIFixture fills the table "items" with enough rows that a dump in any format
 // needs several transfer chunks.
-func newCLIBed(t *testing.T) cliBed {
+func newCLIFixture(t *testing.T) cliFixture {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	b := cliBed{testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{}), t}
+	b := cliFixture{testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{}), t}
 	b.CreateDatabase("orders")
 	b.DeployClient("orders")
 	b.SQL(`CREATE TABLE items AS SELECT i, sha512(i::text::bytea) AS data FROM generate_series(1, 20000) i`)
 	return b
 }
 
-func (b cliBed) checksum() string {
+func (b cliFixture) checksum() string {
 	b.t.Helper()
 	return b.SQL(`SELECT md5(string_agg(items::text, '' ORDER BY i)) FROM items`)
 }
 
-func (b cliBed) expectChecksum(after, want string) {
+func (b cliFixture) expectChecksum(after, want string) {
 	b.t.Helper()
 	if got := b.checksum(); got != want {
 		b.t.Fatalf("checksum after %s = %s, want %s", after, got, want)
@@ -55,7 +55,7 @@ func (b cliBed) expectChecksum(after, want string) {
 }
 
 // expect runs the CLI and returns the submatches of pattern in its output.
-func (b cliBed) expect(pattern string, args ...string) []string {
+func (b cliFixture) expect(pattern string, args ...string) []string {
 	b.t.Helper()
 	out := b.Beckon(args...)
 	match := regexp.MustCompile("(?m)" + pattern).FindStringSubmatch(out)
@@ -66,7 +66,7 @@ func (b cliBed) expect(pattern string, args ...string) []string {
 }
 
 // pipe runs the CLI with the given stdin and returns its stdout.
-func (b cliBed) pipe(stdin []byte, args ...string) []byte {
+func (b cliFixture) pipe(stdin []byte, args ...string) []byte {
 	b.t.Helper()
 	var stderr strings.Builder
 	cmd := exec.CommandContext(b.t.Context(), filepath.Join(b.Server.BinDir, "beckon"), args...)
@@ -81,7 +81,7 @@ func (b cliBed) pipe(stdin []byte, args ...string) []byte {
 
 // serveFiles serves the project directory at an address that the node can reach,
 // and returns its URL. /redirect?to=URL redirects.
-func (b cliBed) serveFiles() string {
+func (b cliFixture) serveFiles() string {
 	mux := http.NewServeMux()
 	mux.Handle("/", http.FileServer(http.Dir(b.Dir)))
 	mux.HandleFunc("/redirect", func(w http.ResponseWriter, r *http.Request) {
@@ -98,7 +98,7 @@ func (b cliBed) serveFiles() string {
 }
 
 func TestCLILifecycle(t *testing.T) {
-	b := newCLIBed(t)
+	b := newCLIFixture(t)
 	want := b.checksum()
 	b.expect(`^orders +\d+ +node-1 +running .* of 10 GiB +client `, "db", "list")
 	b.expect(`^last backup: +never$`, "db", "show", "orders")
@@ -147,7 +147,7 @@ func TestCLILifecycle(t *testing.T) {
 }
 
 func TestCLIImportAndExport(t *testing.T) {
-	b := newCLIBed(t)
+	b := newCLIFixture(t)
 	want, url := b.checksum(), b.serveFiles()
 	for format, command := range map[string]string{
 		"plain": "pg_dump", "plain+gzip": "pg_dump | gzip", "custom": "pg_dump -Fc", "tar": "pg_dump -Ft",
@@ -188,7 +188,7 @@ func TestCLIImportAndExport(t *testing.T) {
 }
 
 func TestCLIRejectsBadImports(t *testing.T) {
-	b := newCLIBed(t)
+	b := newCLIFixture(t)
 	want, url := b.checksum(), b.serveFiles()
 	const preamble = "CREATE TABLE t (line text);\n\n"
 	for statement, message := range map[string]string{

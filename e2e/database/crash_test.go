@@ -179,7 +179,7 @@ func TestTruncatedDumpChangesNothing(t *testing.T) {
 	}
 }
 
-// fillDisk leaves the given space on the file system of a directory on the node.
+// fillDisk fills the file system of a directory on the node until freeMiB remain.
 func fillDisk(b *testbed.Database, dir string, freeMiB int) {
 	b.Shell(fmt.Sprintf(`cd %s && rm -f filler && fallocate -l $(($(df -k --output=avail . | tail -n 1) - %d))K filler`,
 		dir, freeMiB<<10))

@@ -21,21 +21,21 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// isolationBed is a node whose network isolation a test examines.
-type isolationBed struct {
+// isolationFixture is a node whose network isolation a test examines.
+type isolationFixture struct {
 	*testbed.Database
 	t *testing.T
 }
 
-func newIsolationBed(t *testing.T) isolationBed {
+func newIsolationFixture(t *testing.T) isolationFixture {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	return isolationBed{testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{}), t}
+	return isolationFixture{testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{}), t}
 }
 
 // deployWeb deploys an HTTP server on port 80 and returns its container.
-func (b isolationBed) deployWeb(app, extraSettings string) string {
+func (b isolationFixture) deployWeb(app, extraSettings string) string {
 	b.t.Helper()
 	b.Write(app+".yaml", fmt.Sprintf(`
 name: %s
@@ -49,25 +49,25 @@ services:
 	return b.Container(app, "web")
 }
 
-func (b isolationBed) inspect(object, format string) string {
+func (b isolationFixture) inspect(object, format string) string {
 	b.t.Helper()
 	return b.Engine.Docker("inspect", "--format", format, object)
 }
 
 // inNetworkOf runs a command as root in a container's network namespace.
-func (b isolationBed) inNetworkOf(container, command string) string {
+func (b isolationFixture) inNetworkOf(container, command string) string {
 	b.t.Helper()
 	return b.Shell(fmt.Sprintf("nsenter --net --target %s sh -ec %q", b.inspect(container, "{{.State.Pid}}"), command))
 }
 
 // connects reports whether a container can open a TCP connection.
-func (b isolationBed) connects(container, ip, port string) bool {
+func (b isolationFixture) connects(container, ip, port string) bool {
 	b.t.Helper()
 	return b.inNetworkOf(container,
 		fmt.Sprintf("timeout 3 bash -c ': </dev/tcp/%s/%s' && echo yes || echo no", ip, port)) == "yes"
 }
 
-func (b isolationBed) stopAgent() {
+func (b isolationFixture) stopAgent() {
 	b.t.Helper()
 	b.Shell("kill $(pidof beckon-agent)") // a signal to Node.Process would reach only nsenter
 	if code, err := b.Node.Process.Wait(wait.Timeout); code != 0 || err != nil {
@@ -75,7 +75,8 @@ func (b isolationBed) stopAgent() {
 	}
 }
 
-// waitForIsolationError waits until the node withdraws its features for a reason.
+// waitForIsolationError waits until the node stops offering the features that need
+// isolation, and reports an isolation error that contains want.
 func waitForIsolationError(t *testing.T, b *testbed.Testbed, want string) {
 	t.Helper()
 	wait.For(t, "the isolation error "+want, func() error {
@@ -89,7 +90,7 @@ func waitForIsolationError(t *testing.T, b *testbed.Testbed, want string) {
 }
 
 func TestDatabaseNetworkIsIsolated(t *testing.T) {
-	b := newIsolationBed(t)
+	b := newIsolationFixture(t)
 	b.CreateDatabase("shop", "--allow", "one", "--allow", "two")
 	db := b.Engine.Docker("ps", "--quiet", "--filter", "label=beckon.service=beckon-postgres")
 	network := b.inspect(db, "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}")
@@ -109,7 +110,8 @@ func TestDatabaseNetworkIsIsolated(t *testing.T) {
 	b.Shell("busybox httpd -p 8099 -h /dev/shm")
 	nodeIP := b.Engine.Network.InternalIP
 
-	// Give the database what an attacker with full control of it could set up.
+	// Add the default route and IPv6 address that an attacker who controls the database's
+	// container could configure.
 	b.inNetworkOf(db, "ip route replace default via "+gateway+"; cd /proc/sys/net/ipv6/conf/eth0; "+
 		"echo 0 >accept_dad; echo 0 >disable_ipv6")
 	bridge := b.inspect(network, `{{index .Options "com.docker.network.bridge.name"}}`)
@@ -181,7 +183,7 @@ func TestDatabaseNetworkIsIsolated(t *testing.T) {
 }
 
 func TestFeaturesFollowTheFirewall(t *testing.T) {
-	b := newIsolationBed(t)
+	b := newIsolationFixture(t)
 	doctor := func() string {
 		return b.Shell(fmt.Sprintf("%s doctor --state %s --docker %s --stream-duration 1s || true",
 			filepath.Join(b.Server.BinDir, "beckon-agent"), b.Node.State, b.Engine.Host))
@@ -208,10 +210,10 @@ func TestFeaturesFollowTheFirewall(t *testing.T) {
 	b.Shell("umount " + binary)
 	b.WaitForDatabaseFeature()
 
-	t.Log("an administrator's rule joins all networks")
+	t.Log("an administrator's rule allows traffic between all networks")
 	b.Shell("iptables -I DOCKER-USER -j ACCEPT")
 	waitForIsolationError(t, b.Testbed, "probe unlinked-app can connect to probe linked-app")
-	t.Log("an administrator's rule blocks everything, which must not pass for isolation")
+	t.Log("an administrator's rule blocks everything, which must not count as isolation")
 	b.Shell("iptables -R DOCKER-USER 1 -j DROP")
 	waitForIsolationError(t, b.Testbed, "probe linked-app cannot connect to probe database")
 	b.Shell("iptables -D DOCKER-USER 1")
@@ -231,7 +233,7 @@ func TestFeaturesFollowTheFirewall(t *testing.T) {
 }
 
 func TestSelfCheckLeavesNothingBehind(t *testing.T) {
-	b := newIsolationBed(t)
+	b := newIsolationFixture(t)
 	resources := func() []string {
 		return slices.Sorted(slices.Values(strings.Fields(b.Engine.Docker("ps", "--all", "--format", "{{.Names}}") + " " +
 			b.Engine.Docker("network", "ls", "--filter", "type=custom", "--format", "{{.Name}}") + " " +

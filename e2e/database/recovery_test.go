@@ -154,8 +154,8 @@ func readTree(t *testing.T, dir string) string {
 	return all.String()
 }
 
-// Only the bucket and the passphrase remain. The database's newest backup is more
-// recent than the server's.
+// The server and the node are both lost, and only the S3 bucket and the passphrase
+// remain. The database's newest backup is more recent than the server's backup.
 func TestRecoverFromLostServerAndNode(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
@@ -202,7 +202,7 @@ func TestRecoverFromLostServerAndNode(t *testing.T) {
 	expectLedger(t, second, want)
 }
 
-// A backup succeeds while S3 is down, and its copy follows when S3 is back.
+// A backup succeeds while S3 is down, and its off-node copy is made when S3 is back.
 func TestCopyIsRetriedAfterStorageOutage(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
@@ -234,7 +234,7 @@ func TestCopyIsRetriedAfterStorageOutage(t *testing.T) {
 	}
 }
 
-func TestRestoredServerLearnsOfRemovedDatabase(t *testing.T) {
+func TestRestoredServerDetectsRemovedDatabase(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	b := testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{})

@@ -69,7 +69,8 @@ func TestScheduledBackups(t *testing.T) {
 		return nil
 	})
 
-	// Verification reads the copy, so it notices damage that the node's file lacks.
+	// Verification reads the off-node copy, so it fails if that copy is corrupt, even
+	// though the node's file is intact.
 	data, err := os.ReadFile(copies[0])
 	if err != nil {
 		t.Fatal(err)

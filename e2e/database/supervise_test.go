@@ -14,7 +14,8 @@ import (
 )
 
 // The agent reports a database's usage and log and enforces its storage limit.
-// After a power failure, databases return to their state without the agent.
+// After a power failure, a running database restarts and a stopped one stays stopped,
+// even while the agent is down.
 func TestDatabaseSupervision(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()

@@ -211,8 +211,8 @@ func TestVolumeCommandsSurviveAgentKills(t *testing.T) {
 	}
 	id := newestVolumeBackup(t, b, api.BackupManual)
 
-	// What is written while the agent is down ends up in the safety backup if it
-	// precedes the swap, and in the volume otherwise.
+	// Files written while the agent is down end up in the safety backup if the restored
+	// data has not been swapped in yet, and in the volume otherwise.
 	for _, point := range volumeCrashPoints {
 		writeFiles(b, "/data")
 		wantSafety, wantFinal := describeFiles(b, "/data"), restored

@@ -60,7 +60,7 @@ func TestMoveToPostgres(t *testing.T) {
 	m.verify(first)
 }
 
-// move is an installation that follows the guide.
+// move holds the state of an installation that is being moved as the guide describes.
 type move struct {
 	t     *testing.T
 	dir   string // stands for /etc/beckon
@@ -74,7 +74,7 @@ const imageConfig = `{"os": "linux", "architecture": "amd64"}`
 
 var imageConfigDigest = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(imageConfig)))
 
-// populate adds a node, and one of everything that is stored outside the database.
+// populate adds a node, and each kind of data that is stored outside the database.
 func (m *move) populate(c *cluster.Cluster) {
 	c.Join("web-1").Start("")
 	m.pin = cluster.Must(c, api.GetStatus, api.StatusRequest{}).CASHA256

@@ -187,7 +187,8 @@ func (f *fixture) expectRanOnce(name string, app processApp, want int) {
 }
 
 // expectOnlyOffline kills a node, and checks that it is the only one that has ever been
-// declared offline. By then, any timeout that began earlier has run out too.
+// declared offline. By the time it is offline, any node that stopped sending heartbeats
+// earlier would be too.
 func (f *fixture) expectOnlyOffline(n *cluster.Node) {
 	f.t.Helper()
 	f.expectCommandRuns(n.Name)

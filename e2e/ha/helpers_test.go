@@ -107,8 +107,8 @@ func (f *fixture) startBeckon(args ...string) *proc.Process {
 	return p
 }
 
-// appScript records each start, prints $GREETING and then counts. It exits once the
-// test has removed the record.
+// appScript logs each start, prints $GREETING and then a counter. It exits once the
+// test has removed $START_LOG.
 const appScript = `#!/bin/sh
 echo started >>"$START_LOG"
 echo "greeting: $GREETING"

@@ -128,8 +128,8 @@ func forward(r *http.Request, body []byte, s *cluster.Server) error {
 	return client.ResponseError(res, data)
 }
 
-// The agent is behind a TLS-intercepting proxy, and each of its requests goes to the
-// other server than the one before.
+// The agent is behind a TLS-intercepting proxy, and its requests alternate between
+// the two servers.
 func TestInterceptingProxyAndPerRequestBalancing(t *testing.T) {
 	f := newFixture(t, haproxy.Termination)
 	proxy := f.intercept()
@@ -151,7 +151,8 @@ func (f *fixture) expectAlternation(backend string) {
 	}
 }
 
-// On a loopback address, the other tests omit the TLS options of the operator API.
+// The other tests use loopback addresses, so they omit HAProxy's TLS options for the
+// operator API. This test covers those options.
 func TestDocumentedConfigurationWithTLS(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()

@@ -91,7 +91,7 @@ func TestExchangedAddressesNeverReachTheWrongApp(t *testing.T) {
 	f.waitForResponse("http://a.test", "200 a ")
 	f.waitForResponse("http://b.test", "200 b ")
 
-	// A running container loses its network and then joins another.
+	// A running container is disconnected from its network and connected to another.
 	f.Engine.Docker("network", "disconnect", "bridge", a)
 	f.waitForRoute("a.test", func(r api.RouteSummary, _ api.CertificateStatus) bool {
 		return r.State == api.RouteUnavailable && strings.Contains(r.Message, "cannot reach")

@@ -29,7 +29,7 @@ const installedFiles = `find /etc /usr/local -name '*beckon*' ! -type d -o -path
 const agentPID = "systemctl show --property=MainPID --value beckon-agent"
 
 // startBuiltServer starts a server that bundles agent 1.0.0, with its agent
-// listener on ip. Nobody adds a release to it.
+// listener on ip. The bundled agent is its only release.
 func startBuiltServer(t *testing.T, ip string) *cluster.Cluster {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(proc.FreeAddr(t))
@@ -129,13 +129,13 @@ func TestInstallCommand(t *testing.T) {
 	})
 
 	t.Run("other fleet and rejoin", func(t *testing.T) {
-		m := host.Boot(t, "mover")
+		m := host.Boot(t, "original")
 		first := newCommand(t, m.Name)
 		m.Run(first)
 		pid := m.Run(agentPID)
 		other := startBuiltServer(t, host.Network.GatewayIP)
 		second := installCommand(t, other, api.CreateJoinTokenRequest{Name: "moved", AutoApprove: true})
-		wantFailure(t, m, second, "node mover of another fleet", "--rejoin")
+		wantFailure(t, m, second, "node original of another fleet", "--rejoin")
 		wantExactly(t, m, agentPID, pid)
 
 		wantFailure(t, m, first+" --rejoin", "token")
@@ -155,7 +155,7 @@ func TestInstallCommand(t *testing.T) {
 	})
 
 	t.Run("failures can be repaired by running it again", func(t *testing.T) {
-		m := host.Boot(t, "unlucky")
+		m := host.Boot(t, "retried")
 		command := newCommand(t, m.Name)
 		wantFailure(t, m, strings.Replace(command, "bkn_join_", "bkn_join_x", 1), "token")
 		m.Copy(agentbin.Real(t, "1.0.0"), "/opt/agent")
@@ -167,17 +167,18 @@ func TestInstallCommand(t *testing.T) {
 		wantExactly(t, m, installedFiles, "")
 
 		m.Run("mount -t tmpfs -o size=1m full /usr/local/bin")
-		wantFailure(t, m, command, "joined as node unlucky", "no space left")
+		wantFailure(t, m, command, "joined as node retried", "no space left")
 		m.Run("umount /usr/local/bin; echo BECKON_UPGRADE_TIMEOUT=soon >>/etc/beckon/agent.env")
 		wantFailure(t, m, command, "the agent exited", "soon")
 		m.Run("sed -i /soon/d /etc/beckon/agent.env")
-		wantOutput(t, m, command, "is running as node unlucky")
+		wantOutput(t, m, command, "is running as node retried")
 	})
 
 	t.Run("the active version uninstalls", func(t *testing.T) {
 		m := host.Boot(t, "migrated")
 		m.Run(newCommand(t, m.Name))
-		// Select a version that has migrated the state beyond what the installed one reads.
+		// Activate a version that has migrated the state to a format that the installed
+		// version cannot read.
 		m.Run(`systemctl stop beckon-agent && cd /var/lib/beckon-agent && touch format-2 && cd versions &&
 			printf '#!/bin/sh\necho "version 2 ran $1"\n' >script && digest=$(sha256sum <script | cut -c-64) &&
 			install -D script $digest/beckon-agent &&

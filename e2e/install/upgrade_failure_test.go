@@ -135,7 +135,7 @@ func (c badUpgrade) test(f *fleet, version string) {
 	}
 	f.waitForRollout(rollout, api.RolloutPaused)
 
-	// Not even a restart leads to another attempt.
+	// The agent does not retry the upgrade, even after a restart.
 	finished, trialStarts := time.Now(), f.countStarts(starts, "run")
 	n.stop()
 	n.start().wantConnected(installedVersion)

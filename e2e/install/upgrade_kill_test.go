@@ -11,10 +11,10 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 )
 
-// untestableVersion is a release that fails its self-test.
-const untestableVersion = "6.6.7"
+// selfTestFailVersion is a release that fails its self-test.
+const selfTestFailVersion = "6.6.7"
 
-// Crash points by the release that reaches them.
+// The crash points that an upgrade reaches with any release, a good one and a bad one.
 var (
 	commonPoints = []string{
 		"upgrade_started", "upgrade_downloaded", "upgrade_tested", "upgrade_switched",
@@ -37,12 +37,12 @@ type victims struct{ agent, launcher bool }
 
 func TestUpgradeSurvivesKills(t *testing.T) {
 	f := newFleet(t)
-	// Nodes cycle through three versions, so that the next is never stored already.
+	// Nodes cycle through three versions, so that every upgrade needs a download.
 	versions := []string{goodVersion, laterVersion, "1.3.0"}
 	f.addReleases(versions...)
 	f.addBadRelease()
 	f.beckon("release", "add",
-		agentbin.Fake(t, untestableVersion, agentbin.Behavior{SelfTest: map[string]any{"version": "7.7.7"}}))
+		agentbin.Fake(t, selfTestFailVersion, agentbin.Behavior{SelfTest: map[string]any{"version": "7.7.7"}}))
 
 	tests := map[string]func(*fleet){}
 	// The launcher and the agent are separate processes only after the first upgrade.
@@ -84,7 +84,7 @@ func (n *fleetNode) killDuringGoodUpgrade(v victims, point, version string) {
 func (n *fleetNode) killDuringBadUpgrade(v victims, point, running string) {
 	version, state, reason := badVersion, api.UpgradeRolledBack, `6\.6\.6.*exit status 1`
 	if point == "upgrade_failed" {
-		version, state, reason = untestableVersion, api.UpgradeFailed, `7\.7\.7`
+		version, state, reason = selfTestFailVersion, api.UpgradeFailed, `7\.7\.7`
 	}
 	rollout := n.killDuringUpgrade(v, point, version)
 	n.wantOutcome(rollout, state, running)

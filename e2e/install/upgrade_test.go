@@ -86,7 +86,7 @@ func TestInterruptedDownloadResumes(t *testing.T) {
 		}
 		forwardPrefix(w, r, next, part)
 		if request == 1 {
-			_ = wait.Until(wait.Timeout, func() error { return n.checkDownloaded(part) }) // ranges shows a failure
+			_ = wait.Until(wait.Timeout, func() error { return n.checkDownloaded(part) }) // on a timeout, the check of ranges fails
 		} else {
 			<-r.Context().Done()
 		}
@@ -232,7 +232,7 @@ func TestLeavingFleetReturnsToInstalledVersion(t *testing.T) {
 	}
 }
 
-// The test takes the launcher's place, with no server to connect to.
+// The test acts as the launcher of an agent that cannot reach the server.
 func TestDisconnectedAgentReportsLiveness(t *testing.T) {
 	f := newFleet(t)
 	n := f.join("")
@@ -418,7 +418,8 @@ func TestServerRestoreDoesNotDowngrade(t *testing.T) {
 	backup, passphrase := filepath.Join(dir, "server.bak"), filepath.Join(dir, "passphrase")
 	f.must(os.WriteFile(passphrase, []byte("correct horse battery staple\n"), 0o600))
 
-	// The backup has one finished request, and an open one that its node never sees.
+	// The backup has one finished upgrade request, and an open one that its node never
+	// receives.
 	finished, open := f.join("finished").start(), f.join("open").start()
 	nodes := []*fleetNode{finished, open}
 	finished.upgrade(goodVersion)

@@ -73,8 +73,8 @@ services:
 	n.upgrade(goodVersion)
 	wantPIDs(before)
 
-	// An app that a launched agent starts must outlive that agent too. It has no
-	// route, because adding one reloads Caddy, which closes connections.
+	// An app that the upgraded agent starts must also survive later upgrades. The app
+	// has no route, because adding one reloads Caddy, which closes connections.
 	deployProcess("later", "--env", "PORT=9090")
 	after := pids()
 	if len(after) != 4 {

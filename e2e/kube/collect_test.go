@@ -119,7 +119,7 @@ func TestForbiddenCollectorRecovers(t *testing.T) {
 		return slices.Contains(r.Resources, "pods")
 	}))
 
-	// The other collectors are not held up.
+	// A forbidden pod collector does not block the other collectors.
 	f.kube.API.Apply(withoutPods)
 	f.release.StartPod(t)
 	f.release.Approve(t, f.server)
@@ -129,7 +129,7 @@ func TestForbiddenCollectorRecovers(t *testing.T) {
 	f.kube.API.Apply(role)
 	f.waitForSync(fullScope)
 
-	// A collector that loses its permission retains what it has seen.
+	// When a collector loses its permission, its resources stay in the inventory.
 	before := f.reported()
 	f.kube.API.Apply(withoutPods)
 	f.kube.API.CloseWatches()

@@ -74,7 +74,7 @@ func (f *fixture) expectHello(c api.Cluster) {
 	}
 }
 
-// expectOnlyCluster checks that the fleet has one member, and that one agent uses its identity.
+// expectOnlyCluster checks that id is the fleet's only node and has no duplicate agent.
 func (f *fixture) expectOnlyCluster(id string) {
 	f.t.Helper()
 	nodes := cluster.Must(f.server, api.ListNodes, api.ListNodesRequest{Joined: true}).Items
@@ -225,7 +225,7 @@ func TestRenewedCertificateIsStored(t *testing.T) {
 	f.beckon("ca", "rotate", "--stage")
 	wait.For(t, "the renewal", func() error {
 		_, err := cluster.Call(f.server, api.FinishCA, api.FinishCARequest{})
-		return err // as long as a node depends on the old CA
+		return err // FinishCA fails while a node still depends on the old CA
 	})
 
 	// The old certificate and the pin in the Helm values are now useless.

@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// The names and addresses in docs/relay.md, and two that it leaves open.
+// The names and addresses in docs/relay.md, plus two addresses that it does not specify.
 const (
 	serverHost    = "beckon.example.com"
 	firstRelayIP  = "10.20.0.5"

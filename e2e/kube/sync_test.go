@@ -115,7 +115,8 @@ func TestInterruptedSnapshotIsNeverVisible(t *testing.T) {
 			commit(func() { f.expectInventory("after the commit", after) })
 			f.waitForSync(fullScope)
 
-			// The agent cannot know that the server has the pod, but must delete it.
+			// The response to the delta that adds this pod is lost. The agent must still
+			// report the pod's deletion.
 			pod := kubetest.Pod(f.shop, "short-lived")
 			f.kube.Apply(pod)
 			delta(func() { f.kube.Delete(pod) })
@@ -183,7 +184,7 @@ func TestTwoServers(t *testing.T) {
 			scope := api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorPods}}
 			f.beckon("cluster", "update", clusterName, "--pause", "pods")
 
-			// Each server in turn is the only one.
+			// Kill each server in turn, so that the other handles all requests.
 			loadBalanced := f.server
 			for i, s := range loadBalanced.Servers {
 				s.Process.Kill()

@@ -50,7 +50,7 @@ func TestGatewaysShareACMEChallenges(t *testing.T) {
 }
 
 // startPebble starts an ACME server that resolves names from the given hosts file. It
-// returns the directory URL and the root certificate of what it issues, and writes
+// returns the directory URL and the issuing CA's root certificate, and writes
 // the server's own certificate to pebble.crt.
 func (f *fixture) startPebble(hosts string) (directory, root string) {
 	f.t.Helper()

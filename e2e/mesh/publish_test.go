@@ -159,7 +159,7 @@ func (f *fixture) checkOnlyGatewayIsAdmitted(vps, home, office *node) {
 	wait.For(f.t, "the published port", func() error { return connect(office.Host.NAT, office.Host.IP, 8000) })
 	f.wantBlocked("the gateway", vps.Host, officeIP, 8000)
 
-	// The first target of each source shows that the source works at all.
+	// Each source must reach its first target, which proves that it can connect at all.
 	proxyPort := fmt.Sprint(" ", api.MeshProxyPort)
 	inContainer := func(n *node) func(string) string {
 		return func(script string) string { return n.Engine.Docker("run", "--rm", testbed.BusyBox, "sh", "-c", script) }

@@ -98,7 +98,7 @@ type agentProcess struct {
 
 func (m *machine) now() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) }
 
-// start starts the agent. It does nothing if the agent knows it is revoked.
+// start starts the agent. It does nothing if the agent has recorded its revocation.
 func (m *machine) start() error {
 	engine := memnet.New()
 	p := &agentProcess{machine: m, done: make(chan struct{})}

@@ -18,8 +18,8 @@ const (
 	errNotConverged violation = "the fleet did not converge"
 )
 
-// trackOfflineDuringCommand tracks, from the requests that the server accepted, whether the
-// machine went offline in the middle of a command.
+// trackOfflineDuringCommand records whether the machine went offline in the middle of
+// a command. It considers only the requests that the server accepted.
 func (m *machine) trackOfflineDuringCommand(endpoint string, r *http.Request, res *http.Response) {
 	if res.StatusCode != http.StatusOK {
 		return
@@ -55,10 +55,10 @@ func (m *machine) updating() bool {
 // after every change to a container. By design, a node that goes offline after
 // acknowledging its deploy does not count toward the limit. An update can
 // continue after its rollout has ended, so the check uses the highest limit of
-// any release so far.
+// any revision so far.
 func (f *fleet) checkMaxParallel() error {
 	limit := 0
-	for _, r := range f.releases {
+	for _, r := range f.revisions {
 		limit = max(limit, map[string]int{"1": 1, "2": 2, "50%": (len(f.machines) + 1) / 2}[r.policy.MaxParallel])
 	}
 	var names []string
@@ -110,7 +110,7 @@ func convergeFleet(f *fleet) (err error) {
 // unblockRollout cancels or resumes a rollout that cannot finish on its own, as
 // an operator would.
 func (f *fleet) unblockRollout(latest api.Rollout) error {
-	switch r := f.releases[latest.Revision-1]; {
+	switch r := f.revisions[latest.Revision-1]; {
 	case latest.State == api.RolloutRunning && !slices.ContainsFunc(f.machines, r.canRunOn):
 		return f.cancelRollout()
 	case latest.State == api.RolloutPaused && !r.broken:
@@ -122,22 +122,22 @@ func (f *fleet) unblockRollout(latest api.Rollout) error {
 // checkOutcome verifies the states of the rollouts, which are listed newest first.
 func (f *fleet) checkOutcome(rollouts []api.Rollout) error {
 	for _, r := range rollouts {
-		broken := f.releases[r.Revision-1].broken
+		broken := f.revisions[r.Revision-1].broken
 		if r.State == api.RolloutRunning || r.State == api.RolloutPaused && !broken ||
 			r.State == api.RolloutCompleted && broken {
 			return fmt.Errorf("the rollout of revision %d is %s: %s %v", r.Revision, r.State, r.Message, r.Counts)
 		}
 	}
-	last, r := f.releases[len(f.releases)-1], rollouts[0]
+	last, r := f.revisions[len(f.revisions)-1], rollouts[0]
 	if !last.broken && !last.canceled && !f.deployFailuresInjected &&
-		(r.State != api.RolloutCompleted || int(r.Revision) != len(f.releases)) {
+		(r.State != api.RolloutCompleted || int(r.Revision) != len(f.revisions)) {
 		return fmt.Errorf("%s was not rolled out; the latest rollout is %+v", last.image, r)
 	}
 	return nil
 }
 
-// matches reports whether m has the labels of the release's placement.
-func (r release) matches(m *machine) bool {
+// matches reports whether m has the labels of the revision's placement.
+func (r revision) matches(m *machine) bool {
 	for key, value := range r.placement.Labels {
 		if m.labels[key] != value {
 			return false
@@ -146,18 +146,18 @@ func (r release) matches(m *machine) bool {
 	return true
 }
 
-// canRunOn reports whether the release can be placed on m.
-func (r release) canRunOn(m *machine) bool { return r.matches(m) && !m.draining }
+// canRunOn reports whether the revision can be placed on m.
+func (r revision) canRunOn(m *machine) bool { return r.matches(m) && !m.draining }
 
-// checkPlacement compares the containers with the last completed release, following
-// docs/placement.md. A node may keep a later release that was not rolled back.
+// checkPlacement compares the containers with the last completed revision, following
+// docs/placement.md. A node may keep a later revision that was not rolled back.
 func (f *fleet) checkPlacement(rollouts []api.Rollout) (err error) {
 	completed := slices.IndexFunc(rollouts, func(r api.Rollout) bool { return r.State == api.RolloutCompleted })
-	stable, latest := f.releases[rollouts[completed].Revision-1], f.releases[rollouts[0].Revision-1]
+	stable, latest := f.revisions[rollouts[completed].Revision-1], f.revisions[rollouts[0].Revision-1]
 	allowed := []string{stable.image}
 	for i, r := range rollouts {
 		undone := r.State == api.RolloutRolledBack && rollouts[i-1].State == api.RolloutCompleted
-		if later := f.releases[r.Revision-1]; r.Revision > rollouts[completed].Revision && !later.broken && !undone {
+		if later := f.revisions[r.Revision-1]; r.Revision > rollouts[completed].Revision && !later.broken && !undone {
 			allowed = append(allowed, later.image)
 		}
 	}
@@ -172,9 +172,9 @@ func (f *fleet) checkPlacement(rollouts []api.Rollout) (err error) {
 		}
 		image := all[0].Config.Image
 		// If the latest rollout did not complete, the nodes that it updated keep
-		// their release. While that rollout is paused, the server also leaves a node
+		// their revision. While that rollout is paused, the server also leaves a node
 		// unchanged if the rollout's placement selects the node and the last
-		// completed release's placement does not.
+		// completed revision's placement does not.
 		waiting := rollouts[0].State == api.RolloutPaused && latest.matches(m) &&
 			(!stable.canRunOn(m) || stable.placement.Count > 0)
 		leftUnchanged := waiting || completed > 0 && latest.matches(m) && image != stable.image
@@ -207,8 +207,8 @@ func (f *fleet) checkPlacement(rollouts []api.Rollout) (err error) {
 	return err
 }
 
-// checkReported verifies that the server knows what runs on each machine, and has
-// no deploy in progress.
+// checkReported verifies that the server reports what actually runs on each machine,
+// and has no deploy in progress.
 func (f *fleet) checkReported() (err error) {
 	reported := map[string][]string{}
 	req := api.ListDeploymentsRequest{App: fleetApp, PageRequest: api.PageRequest{Limit: 200}}
@@ -216,7 +216,7 @@ func (f *fleet) checkReported() (err error) {
 		if !d.State.Settled() {
 			err = errors.Join(err, fmt.Errorf("revision %d is %s on %s", d.Revision, d.State, d.Node))
 		} else if d.State == api.DeploymentRunning {
-			reported[d.NodeID] = append(reported[d.NodeID], f.releases[d.Revision-1].image)
+			reported[d.NodeID] = append(reported[d.NodeID], f.revisions[d.Revision-1].image)
 		}
 	}
 	f.mu.Lock()

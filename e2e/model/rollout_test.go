@@ -62,8 +62,8 @@ var (
 	}
 )
 
-// A release is a revision of fleetApp as the operator requested it.
-type release struct {
+// A revision records what the operator requested for one revision of fleetApp.
+type revision struct {
 	image     string
 	placement api.Placement
 	policy    api.RolloutPolicy
@@ -71,13 +71,13 @@ type release struct {
 	canceled  bool
 }
 
-var firstRelease = release{image: "kiosk:1", placement: placements[0], policy: api.RolloutPolicy{MaxParallel: "1"}}
+var firstRevision = revision{image: "kiosk:1", placement: placements[0], policy: api.RolloutPolicy{MaxParallel: "1"}}
 
 // rolloutFleetState is the part of a fleet that only rolloutModel uses.
 type rolloutFleetState struct {
-	releases               []release         // revision N is at index N-1; written under fleet.mu
-	policy                 api.RolloutPolicy // for the next release
-	deployFailuresInjected bool              // "fail deploys" was used, so any release may have failed
+	revisions              []revision        // revision N is at index N-1; written under fleet.mu
+	policy                 api.RolloutPolicy // for the next revision
+	deployFailuresInjected bool              // "fail deploys" was used, so any revision may have failed
 }
 
 // rolloutMachineState is the part of a machine that only rolloutModel uses.
@@ -100,13 +100,13 @@ func installFleetApp(m *machine) error {
 	if err := m.relabel(initialLabels(len(m.machines) - 1)); err != nil || len(m.machines) > 1 {
 		return err
 	}
-	return m.deployRelease(firstRelease)
+	return m.deployRevision(firstRevision)
 }
 
 // prepareRollouts records the state of the baseline and lets its nodes connect.
 func prepareRollouts(f *fleet) {
 	f.mu.Lock()
-	f.releases, f.policy = []release{firstRelease}, firstRelease.policy
+	f.revisions, f.policy = []revision{firstRevision}, firstRevision.policy
 	f.mu.Unlock()
 	for i, m := range f.machines {
 		m.labels = initialLabels(i)
@@ -116,11 +116,11 @@ func prepareRollouts(f *fleet) {
 
 func rollOut(broken bool) func(*machine, step) error {
 	return func(m *machine, s step) error {
-		r := release{
-			image: imageName(fleetApp, len(m.releases)+1, broken), broken: broken,
+		r := revision{
+			image: imageName(fleetApp, len(m.revisions)+1, broken), broken: broken,
 			placement: placements[s.variant], policy: m.policy,
 		}
-		err := m.deployRelease(r)
+		err := m.deployRevision(r)
 		if !slices.ContainsFunc(m.machines, r.canRunOn) {
 			return ignoreCodes(err, api.NoNodeMatches, api.NoEligibleNode)
 		}
@@ -128,7 +128,7 @@ func rollOut(broken bool) func(*machine, step) error {
 	}
 }
 
-func (f *fleet) deployRelease(r release) error {
+func (f *fleet) deployRevision(r revision) error {
 	_, err := simcluster.Call(f.Cluster, api.DeployApp, api.DeployAppRequest{
 		App: fleetApp,
 		AppDefinition: api.AppDefinition{
@@ -139,7 +139,7 @@ func (f *fleet) deployRelease(r release) error {
 	if err == nil {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.releases = append(f.releases, r)
+		f.revisions = append(f.revisions, r)
 	}
 	return err
 }
@@ -162,7 +162,7 @@ func (f *fleet) cancelRollout() error {
 	if err == nil {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.releases[len(f.releases)-1].canceled = true
+		f.revisions[len(f.revisions)-1].canceled = true
 	}
 	return ignoreCodes(err, api.RolloutFinished)
 }

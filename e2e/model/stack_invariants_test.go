@@ -20,8 +20,9 @@ const (
 	errJobRerun              violation = "a job was run again"
 )
 
-// expectation is what the results of the operations imply about the stack. If an
-// operation's outcome is unknown, so are the fields that it could have changed.
+// expectation is the state that the stack should have, given the results of the
+// operations. If an operation's outcome is unknown, the fields that it could have
+// changed are marked as unknown too.
 type expectation struct {
 	known       bool            // current is valid
 	current     operation       // the deploy in effect; zero after a removal

@@ -177,8 +177,8 @@ var cliCommandForKind = map[string]string{
 	"diagnostics":   "exec beckon node doctor ",
 }
 
-// engineSuiteArgsForKind maps the command kinds that need a private container
-// engine, which transcripts lack, to the CLI arguments that lead to them.
+// engineSuiteArgsForKind maps a command kind to the CLI arguments that send it. It
+// lists the kinds that need a private container engine, which transcripts do not have.
 var engineSuiteArgsForKind = map[string]string{
 	"build":          `"--build"`,
 	"db.provision":   `"db", "create"`,

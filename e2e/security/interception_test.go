@@ -12,7 +12,7 @@ import (
 )
 
 // A Compose app is deployed through a proxy that decrypts and records all of the
-// agent's traffic. The proxy learns the app's structure but none of its
+// agent's traffic. The proxy can read the app's structure but none of its
 // confidential values.
 func TestInterceptingProxySeesNoAppValues(t *testing.T) {
 	dockerenv.Require(t)

@@ -52,7 +52,7 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 	}
 }
 
-// The server learns of each change in Docker's availability, and its cause,
+// The agent reports each change in Docker's availability, and its cause,
 // within a minute. No restart is needed and heartbeats are never delayed.
 func TestDockerConditionTracksDaemonState(t *testing.T) {
 	testenv.SkipUnlessFull(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
 )
 
-// registryHealth returns what node web-1 last reported, or nil.
+// registryHealth returns the registry health that node web-1 last reported, or nil.
 func registryHealth(sc *simcluster.Cluster) *api.RegistryHealth {
 	synctest.Wait()
 	if h := sc.Node("web-1").Health; h != nil {

@@ -219,6 +219,7 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	}
 }
 
+// sharedMachine is a cluster whose nodes all run on this machine.
 type sharedMachine struct {
 	t       *testing.T
 	cluster *cluster.Cluster
