@@ -362,7 +362,7 @@ func TestRelabelingChangesGrants(t *testing.T) {
 			before := cursor(t, a)
 			f.UpdateNode(t, req)
 			if got := grantedUsers(t, a); len(got) != want || cursor(t, a) == before {
-				t.Errorf("after %+v: node has %v, want %d items and a new cursor", req, got, want)
+				t.Errorf("after %+v: node has %v, want %d grants and a new cursor", req, got, want)
 			}
 		}
 		check(api.UpdateNodeRequest{Node: a.ID, SetLabels: site}, 2)

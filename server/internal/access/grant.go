@@ -138,8 +138,8 @@ func (s *Service) NodeRelabeled(tx *store.Tx, before, after node.Row) error {
 const grantOverhead = 250
 
 // encodedSize returns an upper bound on the size of the included grants.
-// Escaping can expand each option byte to six, and the five-byte separator
-// allows for the quotes and comma between options.
+// Escaping can expand each option byte to six, and the arbitrary five-byte separator
+// accounts for the quotes and comma between options.
 func encodedSize(grants []api.Grant, include func(api.Grant) bool) (bytes int) {
 	for _, g := range grants {
 		if include(g) {

@@ -29,8 +29,8 @@ const (
 	// MaxWait is how long a request may wait for a slot.
 	MaxWait = 5 * time.Second
 
-	// The range of Retry-After. With MaxWait and the agent's own jitter, a shed
-	// heartbeat is repeated well within the offline threshold.
+	// The range of Retry-After. Even after adding MaxWait and the agent's own jitter, a
+	// shed heartbeat is retried well within the offline threshold.
 	minRetryAfter = 2 * time.Second
 	maxRetryAfter = 8 * time.Second
 )
@@ -83,9 +83,10 @@ func (l *Limiter) Acquire(ctx context.Context, client string) (context.Context, 
 func (l *Limiter) acquire(ctx context.Context, client string, mayShed bool) error {
 	l.mu.Lock()
 	if l.rates.busy(client, time.Now()) {
-		// A request that never blocks would free its slot before the next one asks for
-		// it, and the backlog would build up in the scheduler, which is not fair.
-		// Yielding with the slot held moves it to the client's queue.
+		// A request that never blocks would free its slot before the next request asks for
+		// it. The client's backlog would then build up in the Go scheduler, where it delays
+		// other clients. Yielding while the slot is held moves the backlog to the client's
+		// queue.
 		defer runtime.Gosched()
 	}
 	// This does not jump the queue: a request waits only while it cannot run.
@@ -139,7 +140,8 @@ func (l *Limiter) dequeueLocked(q *queue, i int) {
 	}
 }
 
-// wait returns nil once the request has a slot. Otherwise it leaves the queue.
+// wait returns nil once the request has a slot. If ctx is done or the timeout fires
+// first, it removes the request from the queue and returns an error.
 func (l *Limiter) wait(
 	ctx context.Context, client string, admitted chan struct{}, timeout <-chan time.Time,
 ) error {
@@ -152,7 +154,7 @@ func (l *Limiter) wait(
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
-	case <-admitted: // just in time
+	case <-admitted: // admitted before the lock was acquired
 		return nil
 	default:
 	}

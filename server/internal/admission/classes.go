@@ -26,11 +26,11 @@ func (l *Limiters) Stats() map[string]Stats {
 	}
 }
 
-// quietPeriod is how long no request must be shed for an overload to be over.
+// quietPeriod is the time without shed requests after which an overload is over.
 const quietPeriod = time.Minute
 
 // Monitor logs when shedding starts and ends. It does not record events, which
-// would add writes to a database that may be the cause.
+// would add writes to a database that may be the cause of the overload.
 type Monitor struct {
 	limiters *Limiters
 	log      *slog.Logger
@@ -38,7 +38,7 @@ type Monitor struct {
 }
 
 type overload struct {
-	before, latest int64     // values of Stats.Shed
+	before, latest int64     // Stats.Shed before the overload and at the last check
 	lastShedAt     time.Time // zero if the class is not overloaded
 }
 

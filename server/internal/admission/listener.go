@@ -14,7 +14,7 @@ const acceptsPerTurn = 16
 //
 // When a large fleet reconnects, its TLS handshakes need many seconds of CPU time.
 // Without this, they would all start at once, every request would wait behind them
-// in the scheduler, and most would time out half done. A limit on concurrent
+// in the Go scheduler, and most would time out half done. A limit on concurrent
 // handshakes would let slow clients block the rest.
 func Listener(l net.Listener) net.Listener { return &yieldingListener{Listener: l} }
 

@@ -11,11 +11,11 @@ import (
 const (
 	// ClientRate is how many requests one client may start per second.
 	ClientRate = 500
-	// ClientBurst is how many requests a client may start at once after a pause.
+	// ClientBurst is how many requests a client may start at once after being idle.
 	ClientBurst = 500
 
-	// busyRate is the rate per second, and the burst, of slot requests above which a
-	// client counts as busy.
+	// busyRate is how many slots a client may acquire per second before it counts as
+	// busy. It is also the burst size.
 	busyRate = 50
 
 	pruneInterval = time.Minute
@@ -73,7 +73,7 @@ func (r *rateLimits) get(client string, now time.Time) buckets {
 }
 
 // reserve counts a request and returns the time until it may start. If that would
-// exceed MaxWait, it does not count it and returns MaxWait and false.
+// exceed MaxWait, it returns MaxWait and false without counting the request.
 func (r *rateLimits) reserve(client string, now time.Time) (delay time.Duration, ok bool) {
 	reservation := r.get(client, now).requests.ReserveN(now, 1)
 	if delay = reservation.DelayFrom(now); delay > MaxWait {

@@ -72,7 +72,7 @@ func New(st *store.Store, tracker *presence.Tracker, meshService *mesh.Service, 
 }
 
 // ResetTimers restarts the debounce timers. A new leader must call it, because it has
-// not observed the fleet since it last was the leader.
+// not observed the fleet since it was last the leader.
 func (s *Service) ResetTimers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 // nodes.
 var serverTarget = target{Group: "server"}
 
-// problems lists the names of what is failing, by node ID. The ID of the server is
-// empty.
+// problems lists the names of what is failing, by node ID. The empty ID stands for
+// the server.
 type problems map[string][]string
 
 // findings returns a failing finding for each active node, or the server, that has
@@ -41,8 +41,9 @@ func (p problems) findings(tx *store.Tx) (map[target]finding, error) {
 	return found, nil
 }
 
-// checkBackupTarget returns the finding for a target that has no problems. The
-// server knows the state of a node's backups even while the node is offline.
+// checkBackupTarget returns the finding for a target that has no problems. An
+// offline node counts as healthy, because the records of its backups are stored on
+// the server.
 func checkBackupTarget(tx *store.Tx, t target) (f finding, err error) {
 	if t != serverTarget {
 		f, err = checkNode(tx, t.ID)

@@ -71,7 +71,7 @@ func (ingressDown) describe(a api.Alert, detail string) (summary, remedy string)
 }
 
 // certificateFailing detects nodes with a route certificate that needs attention.
-// Package ingress determines when one does.
+// Package ingress determines which certificates do.
 type certificateFailing struct{}
 
 func (certificateFailing) defaults() api.AlertRule {

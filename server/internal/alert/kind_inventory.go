@@ -37,7 +37,7 @@ func (inventoryStale) check(tx *store.Tx, _ api.AlertRule, t target) (finding, e
 	if err != nil || f.status != healthy {
 		return f, err
 	}
-	if paused, err := fleetpause.IsPaused(tx); err != nil || paused { // clusters collect nothing
+	if paused, err := fleetpause.IsPaused(tx); err != nil || paused { // collection is paused too
 		return finding{node: f.node}, err
 	}
 	summary, err := inventory.Summary(tx, t.ID, api.Online)

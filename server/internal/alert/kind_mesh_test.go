@@ -29,7 +29,7 @@ func TestMeshDown(t *testing.T) {
 		f.online = []*servertest.Agent{f.a, f.b}
 		f.expectNotifications("Resolved: Node b is offline")
 
-		// The failure of a gateway does not count against its nodes.
+		// A failed gateway does not raise alerts for its peers.
 		failed := func(r *api.MeshReport) { r.Health = &api.MeshHealth{Reason: api.MeshPortInUse} }
 		f.a.ReportMesh(t, failed)
 		f.b.ReportMesh(t, unreachable)

@@ -6,16 +6,17 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// hasLateFailure matches the rollouts that failed on a node after they ended, until
-// that node gets another request, is upgraded by hand or is removed.
+// hasLateFailure matches a rollout whose upgrade failed on a node after the rollout
+// ended. It stops matching once that node gets another upgrade request, is upgraded
+// manually or is removed.
 const hasLateFailure = `EXISTS (
 	SELECT 1 FROM node_upgrades u JOIN nodes n ON n.id = u.node_id
 	WHERE u.rollout_id = rollouts.id AND u.state IN ('failed', 'rolled_back') AND u.updated_at > rollouts.ended_at
 		AND n.status = 'active' AND n.agent_version NOT IN (u.version, 'v' || u.version))`
 
-// failedUpgrades returns the findings of [rolloutFailed] about agent upgrades: those
-// that failures have paused, the latest one if it failed, and those that failed on a
-// node after they completed.
+// failedUpgrades returns the findings of [rolloutFailed] about agent upgrades. It
+// covers rollouts that are paused because of failures, the latest rollout if it
+// failed, and completed rollouts that have since failed on a node.
 func failedUpgrades(tx *store.Tx) (map[target]finding, error) {
 	stopped, err := rollout.Select(tx, api.RolloutOfAgent, `
 		state = 'paused' OR state = 'failed' AND id = (SELECT MAX(id) FROM rollouts WHERE kind = 'agent')

@@ -78,7 +78,7 @@ type appRecord struct {
 	removing    bool
 	stopped     bool   // an operator stopped it on all nodes
 	specChanged bool   // the spec has changed since the latest revision
-	drift       string // how the nodes running the app differ from those that should
+	drift       string // how the nodes running the app differ from its placement
 
 	sourceByAdmin bool // an admin chose the repository in Spec.Source
 }

@@ -51,10 +51,9 @@ func authorizeSpec(tx *store.Tx, spec api.AppSpec) error {
 	return requireAdmin(tx, "these settings need host access: %s", strings.Join(paths, ", "))
 }
 
-// authorizeVolumesAndOrphans checks that the caller may take over or delete the
-// retained volumes and orphans that a node has under an app's name. They can belong
-// to an app with host access that no longer exists. An empty node ID means every
-// node.
+// authorizeVolumesAndOrphans checks that the caller may take over or delete a node's
+// retained volumes and orphans that have the given app name. They can belong to an
+// app with host access that no longer exists. An empty node ID means every node.
 func authorizeVolumesAndOrphans(tx *store.Tx, appName, nodeID string) error {
 	if auth.HasScope(tx.CallerContext(), api.ScopeAdmin) {
 		return nil

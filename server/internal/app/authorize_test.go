@@ -263,7 +263,7 @@ func TestUploadsOfHostAccessAppsNeedAdmin(t *testing.T) {
 		}
 		try(f.Apps.Put(f.ctx, api.PutAppRequest{App: "vpn", AppDefinition: vpn})).must(t)
 		deployer.put(own).wantError(t, api.InsufficientScope, "vpn")
-		deployer.upload("private key", true) // proves that it has the content
+		deployer.upload("private key", true) // uploading proves that the token has the content
 		deployer.put(own).must(t)
 	})
 }

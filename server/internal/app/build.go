@@ -30,7 +30,7 @@ const webhookOperator = "webhook"
 func WebhookSecretID(appID string) string { return "webhook/" + appID }
 
 // A BuildRequest is a deploy that waits for a build. It is stored with the build,
-// encrypted, and carried out with the permissions of the operator who sent it.
+// encrypted, and executed with the permissions of the operator who sent it.
 type BuildRequest struct {
 	App        string        `json:"app"` // name
 	Operator   auth.Operator `json:"operator"`
@@ -55,7 +55,8 @@ func (r BuildRequest) access() registry.Access {
 // does not come from a repository.
 func (r BuildRequest) Project() *api.ComposeSource { return r.Definition.Git }
 
-// SetProject completes the request with what was fetched for [BuildRequest.Project].
+// SetProject adds the fetched Compose project to the request. See
+// [BuildRequest.Project].
 func (r *BuildRequest) SetProject(project source.Result) error {
 	return r.Definition.setProject(r.App, project)
 }
@@ -66,8 +67,8 @@ func (def *definition) setProject(appName string, project source.Result) error {
 	return def.normalize(appName)
 }
 
-// deployWithBuild checks what it can of a deploy, starts its build, and waits up to
-// opts.Wait for the build and then for the rollout.
+// deployWithBuild validates a deploy as far as is possible before building, starts
+// its build, and waits up to opts.Wait for the build and then for the rollout.
 func (s *Service) deployWithBuild(
 	ctx context.Context, opts api.WriteOptions, req BuildRequest,
 ) (res api.DeployAppResponse, err error) {
@@ -119,7 +120,8 @@ func buildResponse(b api.Build, opts api.WriteOptions) api.DeployAppResponse {
 	}
 }
 
-// draftBuild authorizes a request. The draft has no spec if that has yet to be fetched.
+// draftBuild authorizes a request. The draft has no spec if the spec has not been
+// fetched yet.
 func (s *Service) draftBuild(tx *store.Tx, req BuildRequest) (d draft, err error) {
 	def := req.Definition
 	if def.Git == nil {
@@ -182,7 +184,8 @@ type BuildTargets struct {
 }
 
 // PlanBuild checks in a dry run that a request could be deployed once its images
-// exist, and returns which ones it needs. Its project must have been set, if it has one.
+// exist, and returns the images that it needs. If the request has a project, call
+// [BuildRequest.SetProject] first.
 func (s *Service) PlanBuild(ctx context.Context, req BuildRequest) (BuildTargets, error) {
 	ctx = auth.WithOperator(ctx, req.Operator)
 	spec, err := s.requestSpec(ctx, req)
@@ -222,8 +225,8 @@ func (rel release) buildTargets() BuildTargets {
 	return t
 }
 
-// Tasks returns the tasks that produce the images, without their contexts and with
-// only the settings as their input.
+// Tasks returns the tasks that produce the images. Their Context is unset, and their
+// Input has only the build settings.
 func (t BuildTargets) Tasks() (tasks []build.Task, err error) {
 	for _, name := range t.Spec.ServiceNames() {
 		service, platforms := t.Spec.Services[name], t.Platforms[name]
@@ -318,8 +321,9 @@ func (s *Service) requestSpec(ctx context.Context, req BuildRequest) (spec api.A
 	return spec, err
 }
 
-// buildDrafter returns the drafter for a request. Long after the request was
-// authenticated, it checks that the operator may still deploy.
+// buildDrafter returns the drafter for a request. The drafter checks that the
+// operator may still deploy, because it can run long after the request was
+// authenticated.
 func (s *Service) buildDrafter(req BuildRequest, images resolvedImages) drafter {
 	prepare := s.definitionDrafter(req.App, req.Definition, images)
 	return func(tx *store.Tx) (draft, error) {

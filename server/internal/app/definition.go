@@ -21,8 +21,8 @@ import (
 
 // definition is a parsed [api.AppDefinition]. It is stored in a [BuildRequest].
 type definition struct {
-	// If Spec is nil, the spec has yet to be loaded from Git or, if that is nil too,
-	// it is the app's stored spec.
+	// If Spec is nil, the spec has yet to be loaded from Git. If Git is nil too, the
+	// app's stored spec is used.
 	Spec             *api.AppSpec       `json:"spec,omitempty"`
 	Git              *api.ComposeSource `json:"git,omitempty"`
 	Placement        api.Placement      `json:"placement"`
@@ -107,12 +107,12 @@ type draft struct {
 	restoredRevision int64     // number of the revision that a rollback restores
 	envBaseRevision  int64     // number of the revision that an environment change builds on
 	fileConflicts    api.ConflictPolicy
-	platforms        map[string][]string // of Images
+	platforms        map[string][]string // platforms of each entry in Images
 	buildID          string              // the build that produced Images
 	missingImages    []string            // services whose image the registry has lost
 	commits          []api.GitCommit
 	builtOn          string // see [revision.Revision.BuiltOn]
-	completesBuild   bool   // creating the revision makes that build succeed
+	completesBuild   bool   // creating the revision marks buildID as succeeded
 	updatesApp       bool   // the request supplied a spec or placement
 	redeploy         bool   // the request reuses the spec of the latest revision
 	showValues       bool   // the plan includes confidential values
@@ -178,9 +178,8 @@ func checkExpectedRevision(a appRecord, expected *int64) error {
 		a.Name, *expected, a.Revision)
 }
 
-// completeSpec authorizes the spec of a definition and stores it in d, with what the
-// server supplies: the stored content of files marked keep_existing, and the hashes
-// of uploads.
+// completeSpec authorizes the spec of a definition and stores it in d. It fills in
+// the stored content of files marked keep_existing and the hashes of uploads.
 func (s *Service) completeSpec(tx *store.Tx, d *draft, def definition) (err error) {
 	d.Spec = def.Spec.Clone()
 	if err := authorizeSpec(tx, d.Spec); err != nil {
@@ -207,8 +206,9 @@ func (s *Service) completeSpec(tx *store.Tx, d *draft, def definition) (err erro
 	return d.Spec.Validate()
 }
 
-// setSource records the repository that the draft's spec was loaded from. A client
-// cannot name one in a spec, except to retain that of an exported app.
+// setSource records the repository that the draft's spec was loaded from. A source
+// in a client's spec is ignored unless it equals the stored source, as it does in an
+// exported spec.
 func (d *draft) setSource(tx *store.Tx, def definition, stored *api.ComposeSource) error {
 	switch paths := d.Spec.HostAccess(); {
 	case def.Git == nil:

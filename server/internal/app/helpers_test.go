@@ -260,7 +260,7 @@ func (f *fixture) upload(content string, encrypt bool) *api.Archive {
 	return &api.Archive{FileID: res.ID}
 }
 
-// delivery is what an agent has after it acknowledges a deploy.
+// delivery is the data that an agent receives when it acknowledges a deploy.
 type delivery struct {
 	payload api.DeployPayload
 	secrets api.CommandSecrets

@@ -18,14 +18,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// resolvedImages is what the server has looked up about the images of a spec.
+// resolvedImages holds the digests and manifests of a spec's images.
 type resolvedImages struct {
 	spec     api.AppSpec
 	digests  map[string]string            // of images in other registries, by service
 	internal map[string]registry.Manifest // images in the built-in registry, by service
 	warnings []string
-	// untrusted maps references, including those of base images, to their images if a
-	// token without the admin scope may have set the tag.
+	// untrusted maps each reference whose tag may have been set by a non-admin token to
+	// the image that it resolved to. It includes base images.
 	untrusted map[string]string
 }
 
@@ -68,7 +68,7 @@ func (s *Service) resolveInternalImages(
 	ctx context.Context, spec api.AppSpec, produced map[string]string, access registry.Access,
 ) (resolvedImages, error) {
 	images := resolvedImages{spec: spec, internal: map[string]registry.Manifest{}, untrusted: map[string]string{}}
-	byReference := map[string]registry.Manifest{} // a push must not split services that share a tag
+	byReference := map[string]registry.Manifest{} // resolve each tag once, in case of a concurrent push
 	for _, name := range spec.ServiceNames() {
 		reference := cmp.Or(produced[name], spec.Services[name].Image)
 		if !api.IsInternalImage(reference) {
@@ -125,8 +125,8 @@ func (s *Service) cutPublicHost(reference string) (path string, ok bool) {
 	return path, err == nil && found && strings.EqualFold(host, public.Host)
 }
 
-// applyTo adds the images to a draft. It omits those of services that have changed in
-// the stored spec since they were looked up.
+// applyTo adds the images to a draft. It skips a service whose image or pull policy
+// has changed since the images were resolved.
 func (r resolvedImages) applyTo(d *draft) {
 	d.warnings = slices.Concat(d.warnings, r.warnings)
 	d.Digests, d.Images, d.platforms = map[string]string{}, map[string]string{}, map[string][]string{}

@@ -52,8 +52,8 @@ func (s *Service) changeServices(
 				return op, api.Errorf(api.NotFound, "app %s is not deployed on node %s", a.Name, n.Name)
 			}
 		}
-		// Starting a stopped app has an effect even if no node has it, because the
-		// controller can then deploy it to new nodes.
+		// Starting a stopped app has an effect even if it is not deployed on any node,
+		// because the controller can then deploy it to new nodes.
 		stop := kind.Name() == api.Stop.Name()
 		if len(deployed) == 0 && !stop && (!a.stopped || a.Revision == 0) {
 			return op, api.Errorf(api.NotFound,

@@ -15,7 +15,7 @@ import (
 
 // listFilter returns a filter on the columns app and node_id that also applies
 // the token's restriction to certain apps. It returns [api.NotFound] for an
-// unknown app or node. A removed app is known for as long as it has history,
+// unknown app or node. A removed app is accepted for as long as it has history,
 // orphans or volumes.
 func listFilter(tx *store.Tx, appRef, nodeRef string) (filter store.Filter, err error) {
 	filter.In("app", auth.AllowedApps(tx.CallerContext()))

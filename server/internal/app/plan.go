@@ -164,8 +164,8 @@ func warnAboutOrphans(tx *store.Tx, p *api.Plan, appName string, nodeNames []str
 	return err
 }
 
-// planPinnedImages refines the plan for a revision in which each node reuses the
-// images that it had for an earlier one.
+// planPinnedImages adjusts the plan when each node reuses the images that it ran for
+// an earlier revision.
 func planPinnedImages(
 	tx *store.Tx, p *api.Plan, revisionID string, nodes []node.Row, present map[string]deployment.Row,
 ) error {

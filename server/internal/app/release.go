@@ -88,8 +88,8 @@ func (rel release) matches(other release) bool {
 	return reflect.DeepEqual(inputs(rel.draft), inputs(other.draft))
 }
 
-// commitRelease atomically creates a revision and begins its rollout. The
-// result may have only the ID of the rollout.
+// commitRelease atomically creates a revision and begins its rollout. In the
+// response, the rollout may have only its ID set.
 func (s *Service) commitRelease(
 	ctx context.Context, opts api.WriteOptions, prepare drafter,
 ) (res api.DeployAppResponse, err error) {

@@ -116,7 +116,7 @@ func removalNodes(tx *store.Tx, a appRecord, withVolumes bool) ([]node.Row, erro
 }
 
 // setRemovalStatus sets the status of an app that is being removed. If its
-// commands have failed or expired, the message says that they will be retried.
+// commands have failed or expired, the message states that they will be retried.
 func setRemovalStatus(tx *store.Tx, a *api.App) error {
 	var inProgress bool
 	err := tx.QueryRow(`

@@ -66,7 +66,7 @@ func TestNodeCannotAffectOtherNodes(t *testing.T) {
 		hostile.agent.Run(t, raw.ID, failed)
 		f.wantState(victim.ID, api.DeploymentRunning, "")
 		f.wantState(own.ID, api.DeploymentRunning, "")
-		equal(t, "events of refused reports", f.Count(t, `FROM events WHERE kind = 'agent_forged'`), 0)
+		equal(t, "events of rejected reports", f.Count(t, `FROM events WHERE kind = 'agent_forged'`), 0)
 
 		hostile.reportUnexpected(unexpectedReport("dep_1", "web")).must(t)
 		f.as(api.ScopeDeploy).deploy(appWithImage("web:2")).must(t)

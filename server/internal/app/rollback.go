@@ -162,7 +162,7 @@ func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) 
 			return d, secretValuesLost(a.Name, name)
 		}
 	}
-	if d.app.sourceByAdmin { // it may have been someone else who chose the revision's source
+	if d.app.sourceByAdmin { // a non-admin may have chosen this revision's source
 		stored, err := s.StoredSpec(tx, a.ID)
 		if err != nil {
 			return d, err

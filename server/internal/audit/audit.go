@@ -33,7 +33,7 @@ type Service struct {
 	log            *slog.Logger
 
 	dirty atomic.Bool // this server has appended entries since the last checkpoint
-	poll  atomic.Bool // other servers may have, too
+	poll  atomic.Bool // other servers may append entries, so always check
 
 	mu         sync.Mutex
 	checkpoint api.AuditCheckpoint // contents of the checkpoint file

@@ -326,7 +326,7 @@ func TestStaleServerSignsWithCurrentKey(t *testing.T) {
 	if report := verify(t, a, onA); len(report.Problems) > 0 || report.Entries != 2 {
 		t.Errorf("report = %+v, want 2 valid entries", report)
 	}
-	// A's checkpoint covers B's entry too.
+	// Server A's checkpoint also covers the entry that server B wrote.
 	mutate(t, b, onB, 1)
 	if err := onA.Checkpoint(t.Context()); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxSignatureAge is how old a signature may be once its nonce is stored. It
+	// maxSignatureAge is the maximum age of a signature at the time its nonce is stored. It
 	// allows for the time that it takes to read the request's body.
 	maxSignatureAge = api.SignatureTTL + time.Minute
 	// nonceTTL is how long a nonce is stored. It allows for a signature that is dated

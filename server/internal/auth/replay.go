@@ -18,7 +18,7 @@ const maxNoncesPerNode = 4096
 // ReplayCache ensures that each signed request is accepted only once. It is
 // safe for concurrent use. See PROTOCOL.md, "Signed requests".
 //
-// A server that is alone remembers nonces only in memory, and so must reject
+// A single server stores nonces only in memory, and so must reject
 // signatures from before it started. Servers that share a database also store each
 // nonce there before they accept its request.
 type ReplayCache struct {
@@ -41,9 +41,9 @@ func NewReplayCache(st *store.Store, startedAt time.Time) *ReplayCache {
 }
 
 // Add records the nonce of a request whose signature has been verified. It
-// returns [api.Replayed] for a duplicate, [api.StaleSignature] if the request
-// is too old to tell, and [api.Unavailable] if the node has sent too many requests
-// or the database cannot be reached.
+// returns [api.Replayed] for a duplicate, [api.StaleSignature] if the request is too
+// old to be checked, and [api.Unavailable] if the node has sent too many requests or
+// the database cannot be reached.
 func (c *ReplayCache) Add(ctx context.Context, node string, r seal.SignedRequest, now time.Time) error {
 	if c.shared == nil && r.Created.Before(c.startedAt) {
 		return api.Errorf(api.StaleSignature,

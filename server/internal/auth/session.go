@@ -164,8 +164,8 @@ func CountSessions(tx *store.Tx) (n int, err error) {
 
 // EndStaleSessions deletes the OpenID Connect sessions that were created under a
 // different OpenID Connect configuration. oidcConfigID identifies the current
-// configuration. It writes only if there are any, so that a server can normally
-// start on a full disk.
+// configuration. It writes only if there are such sessions, so that a server can
+// normally start on a full disk.
 func (o *Operators) EndStaleSessions(ctx context.Context, oidcConfigID string) error {
 	const stale = ` FROM sessions WHERE policy <> '' AND policy <> $1`
 	var n int

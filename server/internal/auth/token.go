@@ -130,9 +130,8 @@ func scanToken(now time.Time) func(store.Scanner) (api.OperatorToken, error) {
 }
 
 // Revoke implements [api.RevokeOperatorToken]. It is idempotent. A name refers
-// to the unrevoked token with that name, or else to the most recent one. It
-// returns [api.LastAdminToken] rather than revoke the only non-expiring admin
-// token.
+// to the unrevoked token with that name, or else to the most recent one. It returns
+// [api.LastAdminToken] instead of revoking the only non-expiring admin token.
 func (o *Operators) Revoke(ctx context.Context, req api.RevokeOperatorTokenRequest) (t api.OperatorToken, err error) {
 	err = idempotency.Mutate(ctx, o.store, &t, func(tx *store.Tx) error {
 		find := func(ref string) error {

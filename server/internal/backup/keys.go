@@ -66,7 +66,7 @@ func (t Target) retainsSecretKey() bool {
 }
 
 // restoreKeys verifies the vault of the unpacked database st, and stores the keys that
-// the restored server will use: keys, or the backup's if that is nil.
+// the restored server will use. If keys is nil, it uses the keys in the backup.
 func (t Target) restoreKeys(
 	ctx context.Context, st *store.Store, stagingDir string, keys *pki.Keys,
 ) (*pki.Authority, error) {

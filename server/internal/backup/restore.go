@@ -203,8 +203,8 @@ func (t Target) prepare(
 	return timeline, errors.Join(err, st.Close())
 }
 
-// restoreStorage assigns the target's storage to the prepared database, and lists the
-// agent binaries that the database refers to and the storage does not have.
+// restoreStorage assigns the target's storage to the prepared database, and lists
+// the agent binaries that are in the database but missing from the storage.
 func (t Target) restoreStorage(ctx context.Context, stagingDir string, replace bool) (names []string, err error) {
 	st, err := store.OpenCopy(ctx, filepath.Join(stagingDir, DatabaseFile), t.Clock)
 	if err != nil {

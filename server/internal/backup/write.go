@@ -43,7 +43,8 @@ type Source struct {
 }
 
 // entry is one file in a backup. Files are opened up front, so on a local disk
-// they remain readable even if the server deletes them. Elsewhere, that fails the backup.
+// they remain readable even if the server deletes them. With other storage, such a
+// deletion fails the backup.
 type entry struct {
 	name    string
 	size    int64

@@ -30,7 +30,7 @@ type Record struct {
 	DurationMS int64
 
 	CreatedAt, DeletedAt int64
-	OnNode               bool // the node has the file, as far as the server knows
+	OnNode               bool // the file was last known to be on the node
 	NodeActive           bool // computed when the record is read
 
 	Copy        Step
@@ -195,7 +195,8 @@ func Save(tx *store.Tx, r Record) error {
 	return nil
 }
 
-// Move gives all records of a subject, including deleted ones, the node of to.
+// Move reassigns all records of the subject from, including deleted ones, to the
+// node of the subject to.
 func Move(tx *store.Tx, from, to api.Subject) error {
 	_, err := tx.Exec(`UPDATE backups SET subject_key = $2, node_id = $3, node = $4 WHERE subject_key = $1`,
 		SubjectKey(from), SubjectKey(to), to.NodeID, to.Node)

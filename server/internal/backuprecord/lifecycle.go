@@ -83,14 +83,14 @@ func RecordEvent(tx *store.Tx, r Record, kind, detail string) error {
 	})
 }
 
-// Reconcile records the backups in a node's validated report. Call it after
-// storing the report's databases, and without the backups of databases that the server
-// never created.
+// Reconcile records the backups in a node's validated report. Call it after storing
+// the report's databases. The caller must omit the backups of databases that the
+// server never created.
 //
-// A backup whose result was lost is completed, and one that the server does not
-// know is recorded as [api.BackupRecovered]. A deleted one is deleted from the node
-// again. Reconcile returns [api.NotOwner] for a backup of a database on another
-// active node.
+// A backup whose result was lost is completed, and one that has no record is
+// recorded as [api.BackupRecovered]. A deleted one is deleted from the node again.
+// Reconcile returns [api.NotOwner] for a backup of a database on another active
+// node.
 func Reconcile(tx *store.Tx, nodeID string, backups []api.LocalBackup) error {
 	if len(backups) == 0 {
 		return nil
@@ -116,7 +116,7 @@ func Reconcile(tx *store.Tx, nodeID string, backups []api.LocalBackup) error {
 		case r.DeletedAt != 0:
 			r.OnNode = true
 			err = Save(tx, r)
-		case r.State == api.BackupFailed: // a running command may still replace a pending one
+		case r.State == api.BackupFailed: // a pending backup is left to its running command
 			err = Complete(tx, r.ID, &b, "")
 		}
 		if err != nil {
@@ -151,7 +151,7 @@ func recoverBackup(tx *store.Tx, nodeID string, b api.LocalBackup) (err error) {
 }
 
 // wasDeployedTo reports whether the server has a record of deploying an app to a node.
-// The volumes that a node reports prove nothing.
+// The volumes that a node reports are not evidence, because the node could forge them.
 func wasDeployedTo(tx *store.Tx, nodeID, app string) (ok bool, err error) {
 	err = tx.QueryRow(`SELECT EXISTS (SELECT 1 FROM deployments WHERE node_id = $1 AND app = $2)`, nodeID, app).Scan(&ok)
 	if err != nil {

@@ -66,7 +66,7 @@ func Save(tx *store.Tx, s Schedule) error {
 	return nil
 }
 
-// Move gives all schedules of a subject the node of to.
+// Move reassigns all schedules of the subject from to the node of the subject to.
 func Move(tx *store.Tx, from, to api.Subject) error {
 	_, err := tx.Exec(`UPDATE backup_schedules SET subject_key = $2, node_id = $3, subject = $4 WHERE subject_key = $1`,
 		backuprecord.SubjectKey(from), backuprecord.SubjectKey(to), to.NodeID, store.JSON(to))

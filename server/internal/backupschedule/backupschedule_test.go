@@ -90,8 +90,9 @@ func TestOverdue(t *testing.T) {
 
 var orders = api.Subject{Type: api.SubjectDatabase, DatabaseID: "db_1"}
 
-// records builds backups, newest first, whose IDs are their positions. Each
-// description holds words that make it differ from a local backup by "nightly".
+// records builds backups, newest first, whose IDs are their positions. An empty
+// description gives a successful local backup of the schedule "nightly". Each word
+// in a description changes one property.
 func records(descriptions ...string) (list []backuprecord.Record) {
 	for i, description := range descriptions {
 		r := backuprecord.Record{
@@ -133,7 +134,7 @@ func TestExpired(t *testing.T) {
 		inUse   string
 		want    string
 	}{
-		{"oldest go", []string{"", "", "", ""}, api.BackupPolicy{Keep: 2}, "", "2 3"},
+		{"oldest backups expire", []string{"", "", "", ""}, api.BackupPolicy{Keep: 2}, "", "2 3"},
 		{
 			"only the schedule's own backups count and expire",
 			[]string{"manual", "weekly", "other-database", "", "", "weekly", "final", "recovered", "other-database"},

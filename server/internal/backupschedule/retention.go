@@ -66,8 +66,8 @@ func filter(list []backuprecord.Record, keep func(backuprecord.Record) bool) []b
 	return slices.DeleteFunc(slices.Clone(list), func(r backuprecord.Record) bool { return !keep(r) })
 }
 
-// SubjectsOverLimit returns the keys of the subjects for which [Expired] may return
-// something.
+// SubjectsOverLimit returns the keys of the subjects that may have expired backups.
+// See [Expired].
 func SubjectsOverLimit(tx *store.Tx) ([]string, error) {
 	return tx.QueryStrings(`
 		SELECT subject_key FROM backups WHERE deleted_at = 0 AND state = 'failed'

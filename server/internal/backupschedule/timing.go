@@ -11,8 +11,8 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// A run is overdue after half the time until the following run, within these
-// limits.
+// A run is overdue after a grace period, which is half the time until the following
+// run, clamped to these limits.
 const (
 	minGrace = 10 * time.Minute
 	maxGrace = 6 * time.Hour

@@ -18,7 +18,8 @@ import (
 type Bucket interface {
 	// Put atomically and durably stores the first size bytes of content, replacing
 	// any object with that name. If content is an [io.ReaderAt], its position is
-	// ignored. If it is a file, it must never change again.
+	// ignored. If it is a file, it must never change again, because the object may be a
+	// hard link to it.
 	Put(ctx context.Context, name string, content io.Reader, size int64) error
 	// Get opens length bytes of an object, starting at offset. length must be
 	// positive.

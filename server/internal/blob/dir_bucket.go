@@ -33,7 +33,8 @@ const (
 	// An object is written as NAME.RANDOM.partial. A retry or a deletion removes what
 	// a crash left behind, without a sweep that could disturb another server.
 	partialSuffix = ".partial"
-	// partialMaxIdle is how long after its last write a retry removes such a file.
+	// partialMaxIdle is how long a partial file must be unchanged before a retry removes
+	// it.
 	partialMaxIdle = 30 * time.Second
 )
 
@@ -179,7 +180,7 @@ func (d DirBucket) Get(_ context.Context, name string, offset, length int64) (io
 	case size < offset+length:
 		return nil, errors.Join(fmt.Errorf("%w: %s is truncated", ErrCorrupt, f.Name()), f.Close())
 	case size == length:
-		return f, nil // which Put can link to
+		return f, nil // Put can hard-link an *os.File instead of copying it
 	}
 	return struct {
 		io.Reader

@@ -16,7 +16,7 @@ type Remote struct {
 	tempDir string
 }
 
-// NewRemote returns a Store in bucket that has its temporary files in tempDir.
+// NewRemote returns a Store in bucket that writes its temporary files to tempDir.
 func NewRemote(bucket Bucket, tempDir string) *Remote { return &Remote{bucket, tempDir} }
 
 // Create implements [Store].

@@ -32,8 +32,8 @@ const (
 	minPutRate = 64 << 10 // bytes per second
 )
 
-// S3 is a [Bucket] in Amazon S3 or a compatible service. A request that
-// waits for it gives up its admission slot.
+// S3 is a [Bucket] in Amazon S3 or a compatible service. Its methods release the
+// request's admission slot before they call the service.
 type S3 struct {
 	client         *minio.Client
 	bucket, prefix string
@@ -129,7 +129,7 @@ func (s *S3) Sub(dir string) Bucket {
 
 // Check implements [Bucket].
 func (s *S3) Check(ctx context.Context) error {
-	_, err := s.List(ctx, "check") // which is empty
+	_, err := s.List(ctx, "check") // an unused prefix, so the listing is cheap
 	return err
 }
 
@@ -195,8 +195,8 @@ func s3Error(err error) error {
 	return unavailableError{err}
 }
 
-// unavailableError has the message of its cause, for logs, and unwraps to an error
-// without those details, for clients.
+// unavailableError reports a storage failure. Its message, which is logged, includes
+// the cause. It unwraps to an error without details, which is sent to clients.
 type unavailableError struct{ error }
 
 func (e unavailableError) Unwrap() error {

@@ -20,7 +20,7 @@ func taskNotFound(id string) error {
 	return api.Errorf(api.NotFound, "build task %q is not running on this node", api.Truncate(id, 64))
 }
 
-// assignedTask returns a task that was given to the calling node, or [api.NotFound].
+// assignedTask returns a task that is assigned to the calling node, or [api.NotFound].
 func (s *Service) assignedTask(ctx context.Context, id string) (t task, err error) {
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		t, err = firstTask(tx, `WHERE t.id = $1 AND t.node_id = $2`, id, auth.CallerFrom(ctx).Node)
@@ -118,7 +118,7 @@ func (s *Service) ResolveBaseImage(
 }
 
 // checkNodeMayRead returns [api.NotFound] if a node that is not a builder asks for an
-// image of another app. The server cannot tell whether the Dockerfile uses it.
+// image of another app. The server cannot verify that the Dockerfile uses the image.
 func (s *Service) checkNodeMayRead(ctx context.Context, t task, image string) error {
 	repository, _, _ := strings.Cut(strings.TrimPrefix(image, api.RegistryHost+"/"), "@")
 	owner := api.RepositoryApp(repository)
@@ -137,7 +137,8 @@ func (s *Service) checkNodeMayRead(ctx context.Context, t task, image string) er
 }
 
 // resolveForBuild resolves a reference to the built-in registry with the permissions
-// of a build's creator. It returns [api.NotFound] if they do not suffice.
+// of a build's creator. It returns [api.NotFound] if the creator may not read the
+// image.
 func (s *Service) resolveForBuild(ctx context.Context, buildID, reference string) (image string, err error) {
 	var r Record
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {

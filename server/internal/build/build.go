@@ -133,8 +133,8 @@ func Unfinished(tx *store.Tx) ([]Record, error) {
 }
 
 // lock returns an unfinished build, or [ErrEnded]. Every change to a build or its
-// tasks starts with it, so that concurrent changes conflict. Waiting requests are
-// notified after the commit.
+// tasks must call lock first, so that concurrent changes conflict. Waiting requests
+// are notified after the commit.
 func (s *Service) lock(tx *store.Tx, id string) (Record, error) {
 	r, err := scanRecord(tx.QueryRow(`
 		UPDATE builds SET state = state WHERE id = $1 AND ended_at = 0 RETURNING `+recordColumns, id))

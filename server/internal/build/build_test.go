@@ -109,10 +109,10 @@ func TestOnlyTheRunningNodeHasAccess(t *testing.T) {
 				servertest.WantCode(t, fmt.Sprintf("request %d by %s", i, j.agent.Name), err, api.NotFound)
 			}
 		}
-		stranger := j
-		stranger.agent = f.join("other")
-		wantDenied(stranger)
-		_, err := f.Builds.PostLog(stranger.agent.Context(t.Context()), api.PostBuildLogRequest{Task: j.TaskID})
+		otherNode := j
+		otherNode.agent = f.join("other")
+		wantDenied(otherNode)
+		_, err := f.Builds.PostLog(otherNode.agent.Context(t.Context()), api.PostBuildLogRequest{Task: j.TaskID})
 		servertest.WantCode(t, "PostLog() by another node", err, api.NotFound)
 
 		f.Clock.Advance(2 * api.UnusedFileTTL)
@@ -336,7 +336,7 @@ func TestBaseImages(t *testing.T) {
 	})
 }
 
-func TestOwnNodeIsTrustedLess(t *testing.T) {
+func TestOwnNodeIsTrustedLessThanBuilder(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		for _, host := range []string{"docker.io", "named.test", "private.test"} {
 			must(f.Images.PutLogin(servertest.Admin(t),

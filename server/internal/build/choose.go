@@ -79,8 +79,8 @@ func choose(t taskSpec, lastNode string, candidates []candidate) choice {
 	return best
 }
 
-// check returns the verdict for a node and, unless it is ready, a reason that follows
-// the node's name.
+// check returns the verdict for a node and, unless it is ready, a reason that
+// completes a sentence starting with the node's name.
 func (c candidate) check(t taskSpec) (verdict, string) {
 	if reason := c.unsuitable(t); reason != "" {
 		return impossible, reason

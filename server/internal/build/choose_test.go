@@ -70,12 +70,12 @@ func TestChoose(t *testing.T) {
 			c.Health.Registry = &api.RegistryHealth{Configured: true}
 		})}, unavailable, "cannot reach the built-in registry"},
 		{
-			"static names the nodes", true,
+			"static site error lists every node", true,
 			[]candidate{builder("a"), builder("b")},
 			impossible, "; node b does not offer",
 		},
 		{
-			"static before a report", true,
+			"static site before the node reports its features", true,
 			[]candidate{builder("a", func(c *candidate) { c.Health = nil })},
 			unavailable, "has not reported",
 		},

@@ -103,7 +103,7 @@ func (s *Service) CommandSecrets(tx *store.Tx, c command.Command) (*api.CommandS
 		return nil, err
 	}
 	if !t.onBuilder {
-		// The server does not read the Dockerfile, so it cannot tell which logins a build
+		// The server does not read the Dockerfile, so it cannot determine which logins a build
 		// needs. Only nodes that an admin has enabled are trusted with all of them.
 		logins = slices.DeleteFunc(logins, func(l api.RegistryCredential) bool {
 			return l.Host != "docker.io" && !bytes.Contains(input, []byte(l.Host+"/"))

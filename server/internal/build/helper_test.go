@@ -71,7 +71,7 @@ func (f *fixture) reconcile() (active int) { return must(f.BuildQueue.Reconcile(
 
 // after advances the clock and runs the queue, with heartbeats from the given agents.
 func (f *fixture) after(d time.Duration, online ...*servertest.Agent) {
-	// In small steps, because the server would take a jump for its own downtime.
+	// Advance in small steps, because the server treats a clock jump as its own downtime.
 	for ; d > 0; d -= api.HeartbeatInterval {
 		f.Clock.Advance(api.HeartbeatInterval)
 		f.Presence.IdleTime(f.Clock.Now(), f.Clock.Now())

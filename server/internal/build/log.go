@@ -95,8 +95,8 @@ func (s *Service) GetLog(ctx context.Context, req api.BuildLogRequest) (res api.
 	return res, err
 }
 
-// readLog returns the lines that follow line number after. One notice stands in for
-// those that were dropped.
+// readLog returns the lines that follow line number after. Dropped lines are
+// replaced by a single notice.
 func readLog(tx *store.Tx, r Record, after int64) (res api.BuildLog, err error) {
 	tasks, err := tasksOf(tx, r.ID)
 	if err != nil {

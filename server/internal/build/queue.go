@@ -38,7 +38,7 @@ type Queue struct {
 
 	copying sync.WaitGroup
 
-	mu sync.Mutex // held during a pass
+	mu sync.Mutex // held during Reconcile
 	// The timers are in memory, so that time in which the server was not running does
 	// not count against a task.
 	firstSeen        map[string]time.Time          // by task ID
@@ -152,8 +152,8 @@ func (q *Queue) step(ctx context.Context, t task, now time.Time) error {
 }
 
 // modify calls fn in a transaction, unless the task has changed since seen was read.
-// Whatever changed it has also scheduled another pass. It returns [ErrEnded] if the
-// task has ended.
+// In that case, the change has already triggered another call to Reconcile. It
+// returns [ErrEnded] if the task has ended.
 func (q *Queue) modify(ctx context.Context, seen task, fn func(*store.Tx, task) error) error {
 	return q.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		t, err := q.builds.lockTask(tx, seen.id)
@@ -182,9 +182,9 @@ func (q *Queue) setWaiting(ctx context.Context, t task, message string) error {
 	})
 }
 
-// releaseCommand detaches the command from a task that ended before it. A command that was
-// not acknowledged is withdrawn. Otherwise, the agent learns of the end when it next
-// posts its log.
+// releaseCommand detaches the command from a task that ended before its command did.
+// A command that was not acknowledged is withdrawn. Otherwise, the agent is told to
+// cancel the build when it next posts its log.
 func (q *Queue) releaseCommand(ctx context.Context, t task) error {
 	return q.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		detached, err := tx.ExecAffected(`UPDATE build_tasks SET command_id = '' WHERE id = $1 AND command_id = $2`,
@@ -200,7 +200,8 @@ func (q *Queue) releaseCommand(ctx context.Context, t task) error {
 	})
 }
 
-// supervise checks a task that has a node.
+// supervise handles an assigned task whose node is offline or whose build has timed
+// out.
 func (q *Queue) supervise(ctx context.Context, t task, now time.Time) error {
 	var offline, lost bool
 	err := q.cfg.Store.View(ctx, func(tx *store.Tx) error {
@@ -304,8 +305,8 @@ func (q *Queue) reuse(ctx context.Context, t task) (bool, error) {
 	}
 	var earlier task
 	err := q.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		// An image must come from a node that is trusted to build it. One that an app's
-		// own node built must not spread to other nodes.
+		// An image must come from a node that is trusted to build it. An image that an app's
+		// own node built must not be deployed to other nodes.
 		earlier, err = firstTask(tx, `
 			WHERE b.app = $1 AND t.service = $2 AND t.input_key = $3 AND t.state = 'succeeded'
 				AND (t.node_id = '' OR n.status = 'active' AND (t.on_builder OR t.node_id = $4))
@@ -318,7 +319,8 @@ func (q *Queue) reuse(ctx context.Context, t task) (bool, error) {
 	unchanged := map[string]string{earlier.image(): earlier.image()}
 	maps.Copy(unchanged, earlier.baseImages)
 	for reference, want := range unchanged {
-		// After any error, the task runs and reports it. Retrying here has no time limit.
+		// On any error, run the task instead, so that it reports the error. Returning the
+		// error would retry with no time limit.
 		if image, err := q.builds.resolveForBuild(ctx, t.buildID, reference); err != nil || image != want {
 			return false, ctx.Err()
 		}

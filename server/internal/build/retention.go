@@ -80,7 +80,8 @@ func retainFile(tx *store.Tx, buildID, fileID string) error {
 	return nil
 }
 
-// Consumers reports to packages file and registry which content builds need.
+// Consumers lists the uploads and images that builds use, for packages file and
+// registry.
 type Consumers struct{}
 
 // FileConsumers returns the names of the apps whose unfinished build needs a file.

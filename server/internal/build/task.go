@@ -67,7 +67,7 @@ func (t Task) spec() taskSpec {
 }
 
 // task is a row of build_tasks. A build task is queued until its node acknowledges
-// the command, and holds a slot from when it has a node until it ends.
+// the command, and holds a slot from its assignment to a node until it ends.
 type task struct {
 	taskSpec
 	id, buildID, app, service string
@@ -87,8 +87,8 @@ type task struct {
 	createdAt, startedAt, endedAt int64
 }
 
-// isActive matches the tasks that are unfinished or whose command is. It repeats the
-// expression of a partial index.
+// isActive matches the tasks that are unfinished or have an unfinished command. It
+// repeats the expression of a partial index.
 const isActive = `(t.ended_at = 0 OR t.command_id <> '')`
 
 func selectTasks(tx *store.Tx, clause string, args ...any) ([]task, error) {
@@ -232,7 +232,7 @@ func (s *Service) inputKey(tx *store.Tx, t Task) (key string, err error) {
 	if err != nil {
 		return "", err
 	}
-	// After a build without the cache, later builds reuse its image.
+	// Ignore NoCache and Pull, so that later builds can reuse the resulting image.
 	t.Input.Salt, t.Input.Settings.NoCache, t.Input.Settings.Pull = "", false, false
 	input, err := json.Marshal([]any{t.Platform, content, t.Input, t.MirrorOf, t.spec().Platforms})
 	if err != nil {

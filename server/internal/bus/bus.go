@@ -55,7 +55,7 @@ type Bus struct {
 	url    string // empty if there cannot be other servers
 	pool   *sql.DB
 	id     string
-	wakeup chan struct{} // tells the sender that there is work
+	wakeup chan struct{} // signals the sender that there is work
 
 	handlerMu sync.Mutex // held while a handler runs
 
@@ -88,7 +88,7 @@ func New(url string, pool *sql.DB) *Bus {
 
 func newID() string { return strings.ToLower(rand.Text()[:16]) }
 
-// NewLocal returns the bus of a server that is alone. It discards messages and is
+// NewLocal returns the bus for a single server. It discards messages and is
 // always in sync.
 func NewLocal() *Bus { return New("", nil) }
 

@@ -22,9 +22,9 @@ const (
 	poolTimeout        = time.Second
 )
 
-// sessionSettings spares notifications the wait for a disk write. The TCP settings
-// end the session of an unreachable server, whose unread notifications would
-// otherwise accumulate.
+// sessionSettings lets notifications commit without waiting for a disk write. The
+// TCP settings end the session of an unreachable server, whose unread notifications
+// would otherwise accumulate.
 const sessionSettings = `
 	SET synchronous_commit = off;
 	SET tcp_keepalives_idle = 15;
@@ -88,9 +88,9 @@ func (b *Bus) Run(ctx context.Context, log *slog.Logger) {
 	stopFallback()
 }
 
-// startFallback stands in for a session until stop is called. It sends messages
-// through the pool, because the other servers cannot tell that this one is
-// disconnected, and it lets the handlers poll.
+// startFallback replaces the session until stop is called. It calls each handler's
+// Poll function. It also sends messages through the pool, because the other servers
+// cannot detect that this server is disconnected.
 func (b *Bus) startFallback(ctx context.Context) (stop func()) {
 	ctx = context.WithoutCancel(ctx) // the last messages are sent at shutdown
 	stopping, stopped := make(chan struct{}), make(chan struct{})
@@ -179,8 +179,8 @@ func (b *Bus) connect(ctx context.Context) (_ *session, err error) {
 	return s, s.handshake(ctx)
 }
 
-// handshake waits for the first echo. It discards the messages before it, which
-// resynchronizing makes up for.
+// handshake waits for the first echo. It discards earlier messages, because the
+// handlers resynchronize afterward.
 func (s *session) handshake(ctx context.Context) error {
 	s.terminateStalled(ctx) // first, in case the queue is already full
 	if _, err := s.sender.Exec(ctx, echoSQL, s.echoChannel); err != nil {

@@ -44,7 +44,7 @@ func (b *Bus) Prepare(messages []Message) (frames []string, done func(error)) {
 }
 
 // updateTransaction applies update to a prepared transaction, if there is one, and
-// delivers its messages once it has both failed and committed.
+// delivers its messages if the commit returned an error but took effect anyway.
 func (b *Bus) updateTransaction(sender string, update func(*transaction)) {
 	var messages []Message
 	b.mu.Lock()

@@ -36,7 +36,7 @@ func TestBackupIsCopiedVerifiedAndDeleted(t *testing.T) {
 		equal(t, "events", strings.Join(f.EventKinds(t, b.ID), " "),
 			"backup_created backup_copied backup_verified backup_verification_failed backup_deleted")
 
-		// The file comes back, as after restoring a snapshot of the node's disk.
+		// The file reappears, as after restoring a snapshot of the node's disk.
 		f.a.files[b.ID] = file
 		f.check(f.a.report())
 		f.advance(time.Minute)

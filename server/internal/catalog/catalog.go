@@ -155,8 +155,8 @@ func (s *Service) Delete(ctx context.Context, req api.BackupActionRequest) (b ap
 	return b, err
 }
 
-// findUsable returns a successful backup of the given type of subject, or of any
-// type if that is empty.
+// findUsable returns a successful backup whose subject has the type want. An empty
+// want accepts any type.
 func findUsable(tx *store.Tx, id string, want api.SubjectType) (backuprecord.Record, error) {
 	r, err := backuprecord.Find(tx, id)
 	switch {

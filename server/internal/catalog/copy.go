@@ -29,8 +29,8 @@ func retryLater(tx *store.Tx, r *backuprecord.Record) {
 	r.Failures++
 }
 
-// unfinishedCopies returns the backups whose off-node copy is pending or has
-// failed and has no upload in progress, newest first.
+// unfinishedCopies returns the backups whose off-node copy is pending or has failed,
+// newest first. It omits those with an upload in progress.
 func unfinishedCopies(tx *store.Tx) ([]string, error) {
 	return tx.QueryStrings(`
 		SELECT id FROM backups

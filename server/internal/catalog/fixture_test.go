@@ -31,7 +31,7 @@ import (
 type fixture struct {
 	*servertest.Fleet
 	t       *testing.T
-	ctx     context.Context // of an admin
+	ctx     context.Context // authenticated as an admin
 	a, b    *fakeNode
 	orders  api.Database
 	storage *flakyStorage
@@ -122,11 +122,11 @@ func (f *fixture) settle() {
 	}
 }
 
-// advance moves the clock, during which the online nodes send heartbeats.
+// advance moves the clock forward, then sends heartbeats from the online nodes.
 func (f *fixture) advance(d time.Duration) {
 	f.t.Helper()
 	f.Clock.Advance(d)
-	// The server distrusts silence until it has been running for a while.
+	// After a clock jump, the server waits several intervals before it marks nodes offline.
 	for range 5 {
 		for _, n := range []*fakeNode{f.a, f.b} {
 			if !n.offline {
@@ -233,17 +233,17 @@ func (f *fixture) resume() {
 }
 
 // A fakeNode is a scripted agent whose databases and volumes hold one string each.
-// Its files really travel through the server.
+// It uploads and downloads its files through the server's real transfer service.
 type fakeNode struct {
 	*servertest.Agent
 	f       *fixture
 	data    map[string]string // by database ID or APP/VOLUME
 	specs   map[string]api.DatabaseSpec
 	files   map[string]localFile  // by backup ID
-	results map[string]api.Result // replace the handling of a command kind
+	results map[string]api.Result // canned results, by command kind
 	held    string                // a kind of command that is left in the queue
 	offline bool
-	ran     []string // kinds
+	ran     []string // kinds of the commands that it has run
 }
 
 type localFile struct {

@@ -184,7 +184,7 @@ func TestImportURLStaysSecret(t *testing.T) {
 		f.must(f.Backups.ImportDatabase(f.ctx, req))
 		f.a.offline = true
 		f.advance(time.Hour) // the command expires
-		equal(t, "values in the vault", f.Count(t, `FROM vault`), values)
+		equal(t, "vault entries", f.Count(t, `FROM vault`), values)
 		equal(t, "payloads with the URL", f.Count(t, `FROM commands WHERE payload LIKE '%dumps.test%'`), 0)
 		equal(t, "events with the URL", f.Count(t, `FROM events WHERE message LIKE '%dumps.test%'`), 0)
 	})

@@ -21,8 +21,8 @@ const (
 	scanRetryDelay = time.Minute
 )
 
-// Run does the background work until ctx is done. It wakes after a change, and
-// every interval without one.
+// Run does the background work until ctx is done. It runs after each change, and at
+// least once per interval.
 func (s *Service) Run(ctx context.Context, interval time.Duration) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.loop(ctx, interval, s.Reconcile) })

@@ -13,9 +13,9 @@ import (
 )
 
 // ScanStorage compares backup storage with the records. It records the backups that
-// a restored server does not know, and marks copies that have disappeared so that
-// their nodes upload them again. The record of a missing copy is retained, because
-// the storage may only be unmounted or misconfigured.
+// are missing from a restored server's database, and marks copies that have
+// disappeared so that their nodes upload them again. The record of a missing copy is
+// retained, because the storage may only be unmounted or misconfigured.
 func (s *Service) ScanStorage(ctx context.Context) error {
 	defer s.cfg.Hub.Nudge(topic)
 	return errors.Join(s.scanCopies(ctx), s.scanServerBackups(ctx))
@@ -32,7 +32,7 @@ func (s *Service) scanCopies(ctx context.Context) error {
 	}
 	isMissing := func(r backuprecord.Record) bool { return missing[r.CopyID] }
 	if err := s.markMissing(ctx, `b.copy_id <> ''`, isMissing); err != nil {
-		return err // adoptCopy would take the replacement of a missing copy for a duplicate
+		return err // adoptCopy would treat the replacement of a missing copy as a duplicate
 	}
 	for _, c := range unknown {
 		err = errors.Join(err, s.cfg.Store.Update(ctx, func(tx *store.Tx) error { return s.adoptCopy(tx, c) }))
@@ -139,7 +139,7 @@ func (s *Service) scanServerBackups(ctx context.Context) error {
 					CreatedAt: stored[id].CreatedAt.UnixMilli(),
 				}
 			case r.Subject.Type != api.SubjectServer || r.State != api.BackupFailed || r.DeletedAt != 0:
-				// A backup that was stored despite its failure is recovered too.
+				// Skip recorded backups, except a failed one that was stored anyway.
 				return nil, nil
 			}
 			return &task{run: func() error { return recordStored(tx, r, stored[id], "backup_recovered") }}, nil

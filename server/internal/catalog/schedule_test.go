@@ -62,7 +62,7 @@ func TestScheduleCatchesUpOnce(t *testing.T) {
 		f.a.offline = false
 		f.advance(0)
 		f.advance(0)
-		equal(t, "backups after its return", len(f.list("")), 1)
+		equal(t, "backups after the node reconnects", len(f.list("")), 1)
 		equal(t, "overdue", f.schedules()[0].Overdue, false)
 
 		// Two servers start after a day of downtime.
@@ -184,7 +184,7 @@ func TestServerSchedule(t *testing.T) {
 
 		values := f.Count(t, `FROM vault`)
 		f.must(f.Backups.DeleteSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"}))
-		equal(t, "values in the vault", f.Count(t, `FROM vault`), values-1)
+		equal(t, "vault entries", f.Count(t, `FROM vault`), values-1)
 	})
 }
 
@@ -289,7 +289,8 @@ func TestRestoredServerDoesNotOverwriteServerBackup(t *testing.T) {
 		f.check(err)
 		equal(t, "stored backups", len(objects), 0)
 
-		// The original server finishes it, or the storage is configured correctly.
+		// The backup appears in storage later, for example because the original server
+		// finishes it or the storage setting is corrected.
 		var cluster string
 		f.check(f.Store.View(f.ctx, func(tx *store.Tx) (err error) {
 			cluster, err = f.Config.Vault.Fingerprint(tx, "cluster", nil)

@@ -145,8 +145,9 @@ func (s *Service) workOnServerBackup(ctx context.Context, r backuprecord.Record)
 // findWritten returns a pending backup if an earlier attempt has stored it, and the
 // zero value if it should be written now.
 //
-// A restored server never writes a backup that it inherited. The original server may
-// be storing one under the same name, with the data that the name promises.
+// A restored server never writes a backup that was started before the restore. The
+// original server may be writing that backup under the same name, and only its data
+// matches the time in the name.
 func (s *Service) findWritten(ctx context.Context, r backuprecord.Record) (b api.Backup, err error) {
 	var own bool
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
