@@ -166,15 +166,20 @@ func (sc *Cluster) Node(name string) api.Node {
 	return Must(sc, api.GetNode, api.NodeRequest{Node: name})
 }
 
-// Events returns the kinds of the first 200 events about subject, or about any
-// subject if it is empty.
+// Events returns the kinds of all events about subject, or about any subject if it
+// is empty.
 func (sc *Cluster) Events(subject string) (kinds []string) {
 	sc.T.Helper()
-	req := api.ListEventsRequest{PageRequest: api.PageRequest{Limit: 200}, Subject: subject}
-	for _, e := range Must(sc, api.ListEvents, req).Items {
-		kinds = append(kinds, e.Kind)
+	req := api.ListEventsRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}, Subject: subject}
+	for {
+		page := Must(sc, api.ListEvents, req)
+		for _, e := range page.Items {
+			kinds = append(kinds, e.Kind)
+		}
+		if req.After = page.Next; req.After == "" {
+			return kinds
+		}
 	}
-	return kinds
 }
 
 // Agent is an agent started by [Cluster.StartAgent].
