@@ -81,13 +81,6 @@ func TestKillMatrix(t *testing.T) {
 	}
 }
 
-// This runs a single case of TestKillMatrix, as a quicker check.
-func TestUpdateSurvivesAgentKill(t *testing.T) {
-	testenv.SkipUnlessFull(t)
-	f := newCrashFixture(t)
-	f.crashDuringUpdate("after instance start")
-}
-
 // crashCompose is a format string for a Compose file. It takes a version and an
 // exit code. Each version changes the job and the web service, which log their
 // runs to the volume, but not the database.
