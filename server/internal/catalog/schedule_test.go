@@ -291,12 +291,12 @@ func TestRestoredServerDoesNotOverwriteServerBackup(t *testing.T) {
 
 		// The backup appears in storage later, for example because the original server
 		// finishes it or the storage setting is corrected.
-		var cluster string
+		var fleetID string
 		f.check(f.Store.View(f.ctx, func(tx *store.Tx) (err error) {
-			cluster, err = f.Config.Vault.Fingerprint(tx, "cluster", nil)
+			fleetID, err = f.Config.Vault.Fingerprint(tx, "cluster", nil)
 			return err
 		}))
-		name := res.CreatedAt.Format("server/20060102T150405Z-") + cluster[:8] + "-" + res.BackupID + ".tar.gz.age"
+		name := res.CreatedAt.Format("server/20060102T150405Z-") + fleetID[:8] + "-" + res.BackupID + ".tar.gz.age"
 		f.check(f.storage.Put(f.ctx, name, strings.NewReader("data"), 4))
 		f.check(f.Backups.ScanStorage(f.ctx))
 		equal(t, "state", f.backup(res.BackupID).State, api.BackupSucceeded)

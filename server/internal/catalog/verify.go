@@ -88,8 +88,9 @@ func recordVerification(tx *store.Tx, id, failure string) error {
 	return backuprecord.RecordEvent(tx, r, kind, r.Verification.Error)
 }
 
-// dueVerifications returns the scheduled backups that are ready to be verified. The
-// copy comes first, because it is what remains after a node is lost.
+// dueVerifications returns the scheduled backups that are ready to be verified.
+// Verification waits for the off-node copy, because only the copy survives the loss
+// of the node.
 func dueVerifications(tx *store.Tx) ([]string, error) {
 	return tx.QueryStrings(`
 		SELECT id FROM backups

@@ -152,7 +152,8 @@ func (s *Service) load(tx *store.Tx, id string) (api.Cluster, error) {
 	configApplied := slices.ContainsFunc(n.Conditions, func(c api.Condition) bool {
 		return c.Type == api.ConditionConfig && c.Status == api.ConditionTrue
 	})
-	// While the fleet is paused, the config has a narrower scope.
+	// Compare the scopes too, because the config has a narrower scope while the fleet is
+	// paused.
 	c.ScopeApplied = configApplied && n.Config != nil && n.Config.InventoryScope(c.MaxTier).Equal(c.Scope)
 	err = tx.QueryRow(`SELECT kubernetes FROM nodes WHERE id = $1`, id).Scan(store.JSON(&c.Kubernetes))
 	if err != nil {

@@ -126,7 +126,7 @@ func (s *Service) changeBatch(
 // are expensive to compute; see [batch.status].
 type batch struct {
 	api.Batch
-	seq            int64 // order in which the running batches started
+	seq            int64 // orders the running batches by start time
 	ttl            time.Duration
 	origin         Origin
 	unfinished     int  // commands that are queued, delivered or acked

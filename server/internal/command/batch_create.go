@@ -96,9 +96,9 @@ func matchingNodes(tx *store.Tx, labels api.Labels, ingressOnly bool) (members [
 	return members, err
 }
 
-// draftBatch is a batch that has not started. Its row, if it has one, has no
-// state and is invisible to operators. The row has an end time, so it is pruned
-// like a finished batch if its request fails or is interrupted.
+// draftBatch is a batch that has not started. Its row in the batches table, if any,
+// has no state and is invisible to operators. The row has an end time, so it is
+// pruned like a finished batch if its request fails or is interrupted.
 type draftBatch struct {
 	id       string
 	app      string // set for an [Operation]

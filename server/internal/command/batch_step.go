@@ -231,8 +231,8 @@ func (s *Service) setBatchState(tx *store.Tx, b batch, to api.BatchState) error 
 
 // PauseBatchesAfterRestore keeps the batches in a restored database from queuing
 // commands until an operator runs "beckon fleet resume". An [Operation] never
-// queues the rest of its commands: the previous server probably did so right after
-// the backup, and they could undo later changes.
+// queues the rest of its commands: the previous server probably queued them right
+// after the backup, and they could undo later changes.
 func PauseBatchesAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`UPDATE batches SET restored = TRUE WHERE state = 'running' AND app = ''`)
 	if err == nil {

@@ -38,7 +38,7 @@ type Service struct {
 	newlyQueued sync.Map
 }
 
-// An Observer keeps other data consistent with the state of commands.
+// An Observer updates other records, such as deployments, when a command changes state.
 type Observer interface {
 	// Kinds returns the command kinds to observe.
 	Kinds() []api.AnyKind

@@ -38,8 +38,8 @@ func (s *Service) Fetch(ctx context.Context, req api.CommandsRequest) (res api.C
 	}
 	unsupported := s.unsupportedBy(caller)
 	needsWrite := func(c Command) bool { return isQueued(c) || unsupported(c) }
-	// Avoid a write transaction if nothing new is queued, but do not read the queue
-	// twice if something probably is.
+	// Read first, to avoid a write transaction if nothing new is queued. Skip that read
+	// if a command was probably just queued.
 	if _, probablyQueued := s.newlyQueued.LoadAndDelete(caller.Node); !probablyQueued {
 		if err := s.store.View(ctx, read); err != nil {
 			return res, err
@@ -167,7 +167,7 @@ func (s *Service) Ack(ctx context.Context, req api.AckRequest) (res api.AckRespo
 	if err != nil {
 		return res, err
 	}
-	var rejection error // returned after the commit, so that an expiry is stored
+	var rejection error // returned after the commit, so that a state change such as expiry is stored
 	err = s.store.Update(ctx, func(tx *store.Tx) error {
 		rejection = nil
 		c, err := getForNode(tx, req.ID, caller.Node)
@@ -232,7 +232,7 @@ func (s *Service) ack(
 	if err = checkCapabilities(c.Node, c.Requires, capabilities); err == nil {
 		res, err = s.sealSecrets(tx, c, caller)
 	}
-	// Abort only on a permanent error. The agent retries the others.
+	// Abort only on a permanent error. The agent retries after other errors.
 	if cause, ok := errors.AsType[*api.Error](err); ok && cause.NextAction() == api.ActionGiveUp {
 		rejection, err = s.abortAtAck(tx, c, cause)
 		return res, rejection, err
@@ -244,8 +244,8 @@ func (s *Service) ack(
 }
 
 // unsafeAfterRestore reports whether c acts on stored data and predates a server
-// restore. It may have run or been canceled since, so running it could destroy
-// newer data.
+// restore. It may have run or been canceled since the backup, so running it could
+// destroy newer data.
 func unsafeAfterRestore(tx *store.Tx, c Command) (bool, error) {
 	if k, err := api.LookupKind(c.Kind); err != nil || !k.ServerOnly() {
 		return false, nil

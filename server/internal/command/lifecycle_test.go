@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Exactly one of a concurrent cancel and ack succeeds, and the other's error
-// says why it failed.
+// Exactly one of a concurrent cancel and ack succeeds, and the other returns an
+// error that explains why it failed.
 func TestCancelRacesAck(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")

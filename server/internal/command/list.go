@@ -180,8 +180,8 @@ func Counts(tx *store.Tx) (counts map[api.State]int, since map[api.State]time.Ti
 	return counts, since, err
 }
 
-// CountUnfinished returns the counts of [Counts]. It reads only an index, which is
-// much faster while many commands are unfinished.
+// CountUnfinished is like [Counts], but omits the times. It reads only an index,
+// which is much faster while many commands are unfinished.
 func CountUnfinished(tx *store.Tx) (map[api.State]int, error) {
 	const count = `(SELECT COUNT(*) FROM commands WHERE state <> '' AND state = `
 	var queued, delivered, acked int
@@ -196,7 +196,7 @@ func CountUnfinished(tx *store.Tx) (map[api.State]int, error) {
 // agentResultRetention is how long agents retain results.
 const agentResultRetention = 7 * 24 * time.Hour
 
-// ackedCommands holds the result of [Service.MissingResults] by node ID.
+// ackedCommands caches the result of [Service.MissingResults] by node ID.
 const ackedCommands store.KeyedCache[[]string] = "acked_commands"
 
 // MissingResults returns the IDs of the commands whose results the agent should

@@ -154,7 +154,7 @@ func (s *Service) draftOperation(id string, op Operation) (d draftBatch, err err
 	return d, nil
 }
 
-// commandsForResponse returns as many of a batch's commands as a response may have:
+// commandsForResponse returns as many of a batch's commands as fit in a response:
 // first those that did not succeed, then unfinished ones, then the rest.
 func (s *Service) commandsForResponse(tx *store.Tx, batchID string) ([]api.CommandStatus, error) {
 	ids, err := tx.QueryStrings(`

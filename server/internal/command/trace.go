@@ -22,7 +22,7 @@ func originFrom(ctx context.Context) Origin {
 	return Origin{cmp.Or(operator.Name, operator.ID), trace.FromContext(ctx)}
 }
 
-// commandSpan builds the span of a finished command. It has a child for each
+// commandSpan builds the trace span of a finished command. It has a child for each
 // state that the command passed through, and one for its execution on the node.
 func commandSpan(c Command, to api.State, data transitionData, end time.Time) trace.Span {
 	span := trace.Span{

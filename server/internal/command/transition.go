@@ -85,7 +85,8 @@ func (s *Service) abortUnacked(tx *store.Tx, c Command, to api.State, reason str
 }
 
 // expiryCutoff returns the latest expiry time of the commands that have expired, in
-// Unix milliseconds. It lags after a database outage, during which no node could ack.
+// Unix milliseconds. It lags behind the current time after a database outage, during
+// which no node could ack.
 func (s *Service) expiryCutoff(tx *store.Tx) int64 { return millis(s.membership.DeadlineTime(tx.Now)) }
 
 // Expire is a periodic job that expires commands that were not acked in time.
@@ -184,8 +185,8 @@ const heartbeatReorderWindow = 15 * time.Second
 // number.
 //
 // To avoid reporting a rollback twice, it ignores acks that predate the last
-// detected one. Commands that are still in the acked state always count, because
-// they have not been marked as lost yet.
+// detected rollback. Commands that are still in the acked state always count,
+// because they have not been marked as lost yet.
 func JournalReverted(tx *store.Tx, nodeID, epoch string, journalSeq int64) (reverted bool, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) > 0 FROM commands c JOIN nodes n ON n.id = c.node_id
@@ -239,7 +240,7 @@ func (s *Service) cancel(tx *store.Tx, c Command) error {
 // ReasonWithdrawn is the reason of a command that [Service.Withdraw] canceled.
 const ReasonWithdrawn = "withdrawn"
 
-// Withdraw cancels an unacked command that the server no longer wants to run.
+// Withdraw cancels an unacked command that is no longer needed.
 func (s *Service) Withdraw(tx *store.Tx, id string) error {
 	c, err := get(tx, id)
 	if err == nil {

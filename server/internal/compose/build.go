@@ -32,7 +32,8 @@ type buildExtension struct {
 }
 
 // dropPulledBuilds deletes the build settings of services whose pull_policy
-// selects their image instead, so that those keys and files do not matter.
+// selects their image instead, so that those settings and their files are not
+// validated.
 func (c *converter) dropPulledBuilds(services map[string]any) {
 	for name, raw := range services {
 		s := asMap(raw)
@@ -144,8 +145,9 @@ func (c *converter) addLocalContext(at, service, name string, b *api.BuildSpec) 
 	}
 }
 
-// shareBuilds gives a service that names the image of a built service the same
-// build. With Docker Compose, it would find that image in the local engine.
+// shareBuilds copies a service's build settings to other services that refer to its
+// image by name. With Docker Compose, those services would find the image in the
+// local engine.
 func (c *converter) shareBuilds(configs types.Services) {
 	builtBy := map[string][]string{} // service names by image name
 	for _, name := range slices.Sorted(maps.Keys(configs)) {

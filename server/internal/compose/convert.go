@@ -79,7 +79,8 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	if p.Name == "" {
 		c.refuse("name", "the project has no usable name; set this key or specify an app name")
 	}
-	// After a problem the spec is incomplete, and validating it would mislead.
+	// After a problem the spec is incomplete, so validating it would report misleading
+	// errors.
 	if len(c.problems) == 0 {
 		p.Spec = Normalize(c.spec)
 		c.validate(p)
@@ -87,8 +88,8 @@ func (c *converter) convert(model map[string]any, profiles []string) *Project {
 	return p
 }
 
-// selectProfiles deletes the services that are not enabled, so that their keys
-// and files do not matter.
+// selectProfiles deletes the services that are not enabled, so that their keys and
+// files are not validated.
 func (c *converter) selectProfiles(services map[string]any, profiles []string) {
 	if len(profiles) == 0 {
 		profiles = splitList(c.env[consts.ComposeProfiles])

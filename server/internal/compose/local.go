@@ -23,7 +23,7 @@ import (
 type localSource struct {
 	at        string // Compose key of the mount
 	name      string // path relative to the project directory
-	key       string // path in the spec
+	key       string // key in the spec's Files
 	home      bool   // the path starts with ~
 	mustExist bool
 }
@@ -171,7 +171,7 @@ func (c *converter) privateFiles(model map[string]any) (files []string) {
 	return slices.Compact(slices.Sorted(slices.Values(files)))
 }
 
-// readFile reads a config or secret, stopping once it is known to be too large.
+// readFile reads a config or secret. It reads at most one byte over the size limit.
 func (c *converter) readFile(at, name string) (content string, executable bool) {
 	file, err := os.Open(c.localPath(name))
 	if err != nil {

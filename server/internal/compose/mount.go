@@ -157,7 +157,7 @@ func (c *converter) inlineFile(at string, raw map[string]any) (file api.InlineFi
 		if content, hasContent = c.env[variable]; !hasContent {
 			c.reportMissing(at+".environment", "variable %s is not set", variable)
 		}
-	case !inline && len(c.problems) == 0: // Otherwise, the source may have been refused.
+	case !inline && len(c.problems) == 0: // an earlier problem may have removed the source key
 		c.refuse(at, "has no content; set file or environment")
 	}
 	if c.inlineBytes += len(content); c.inlineBytes > maxExpandedBytes {

@@ -63,7 +63,7 @@ type repository struct {
 	app  string
 
 	yaml       yamlSize     // of all Compose files
-	expansion  interpolator // work spent on checking files and on env files
+	expansion  interpolator // tracks the cost of checking Compose files and parsing env files
 	references int
 }
 
@@ -106,7 +106,7 @@ func (r *repository) resolve(dir, name string) (string, error) {
 
 // resolveComposeFile is like resolve for a file that is included or extended.
 // compose-go derives the file's directory from name without cleaning it, so for a
-// name such as a.yaml/ it would follow other references than the ones checked here.
+// name such as a.yaml/ it would follow different references from the ones checked here.
 func (r *repository) resolveComposeFile(dir, name string) (string, error) {
 	path, err := r.resolve(dir, name)
 	if _, base := filepath.Split(name); err == nil && base != filepath.Base(path) {
@@ -256,7 +256,7 @@ func (r *repository) parse(ctx context.Context, scope includeScope, path string)
 func (r *repository) checkExtends(ctx context.Context, scope includeScope, dir string, model map[string]any) error {
 	for _, section := range []string{"services", "jobs"} {
 		for name, service := range asMap(model[section]) {
-			if service == nil { // compose-go would postpone extending it to another scope
+			if service == nil { // compose-go would resolve its extends later, in a different scope
 				return fmt.Errorf("%s.%s: must be a mapping", section, name)
 			}
 			extends := asMap(service)["extends"]

@@ -45,8 +45,9 @@ func (r *repository) parseEnv(
 	return err
 }
 
-// readEnv returns env with the variables that it lacks added from the named files
-// in dir. The default is .env, if it exists.
+// readEnv returns a copy of env with the variables from the named files in dir
+// added. Values in env take precedence. If names is empty, it reads .env if that
+// file exists.
 func (r *repository) readEnv(env types.Mapping, dir string, names []string) (types.Mapping, error) {
 	optional := len(names) == 0
 	if optional {

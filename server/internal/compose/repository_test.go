@@ -11,9 +11,9 @@ import (
 
 type fileTree = map[string]string
 
-// loadRepository loads a checkout that has private files next to it, in what is
-// also the working directory. In files, "-> TARGET" is a symbolic link and OUTSIDE
-// stands for that directory.
+// loadRepository creates and loads a checkout. Its parent directory contains private
+// files and is the working directory. In files, "-> TARGET" is a symbolic link and
+// OUTSIDE stands for the parent directory.
 func loadRepository(t *testing.T, files fileTree, src api.ComposeSource) (*Project, error) {
 	outside := chdirToNewProject(t, fileTree{
 		"private.env": "KEY=canary\n", ".env": "KEY=canary\n", "sub/private.env": "KEY=canary\n",
@@ -125,7 +125,8 @@ func TestRepositoryErrors(t *testing.T) {
 		"label_file bomb": {
 			fileTree{"compose.yaml": "services: {web: {image: a, label_file: b}}", "b": bomb}, "too large",
 		},
-		// In these, compose-go would not read the harmless file that the check finds.
+		// In the following cases, the check would see a harmless file, but compose-go would
+		// read a private one.
 		"extends with a trailing slash": {fileTree{
 			"compose.yaml": "services: {web: {extends: {file: sub/a.yaml/, service: web}}}",
 			"sub/a.yaml":   "services: {web: {extends: {file: ../b.yaml, service: web}}}",

@@ -87,7 +87,7 @@ const (
 	coalesceDelay = 20 * time.Millisecond
 	// healthPollInterval is how often a batch is checked during its minimum healthy time.
 	healthPollInterval = 500 * time.Millisecond
-	// cooldownPerNode is the pause after convergence for each node that it examined.
+	// cooldownPerNode is the pause after convergence for each node examined.
 	// It limits convergence to a few percent of a core in a fleet of any size.
 	cooldownPerNode = 500 * time.Microsecond
 	// resyncFactor sets the resync period, after which convergence runs even if no

@@ -16,8 +16,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// converge plans and applies the changes for every app. It returns the number of
-// nodes that it examined, as a measure of its cost.
+// converge plans and applies the changes for every app. It returns a measure of its
+// cost, in nodes examined.
 func (c *Controller) converge(ctx context.Context) (examined int, err error) {
 	if err := c.cfg.Presence.Sync(ctx); err != nil {
 		return 0, err

@@ -131,7 +131,7 @@ func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
 		f.elapse(rescheduleAfter)
 		f.wantCommands("")
 		f.setOffline("")
-		f.wantCommands("") // nothing replaced it, so it stays
+		f.wantCommands("") // the app was not moved, so it stays on a
 
 		f.join("b")
 		f.setOffline("a")

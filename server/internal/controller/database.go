@@ -48,8 +48,8 @@ func (c *Controller) Redeploy(tx *store.Tx, appName, nodeID string) error {
 	return err
 }
 
-// HasReported reports whether the server knows which apps a node has. After a
-// restore, that takes a report from the node.
+// HasReported reports whether the server's record of a node's apps is confirmed.
+// After a restore, it is false until the node sends a report.
 func HasReported(tx *store.Tx, nodeID string) (reported bool, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM unreported_nodes WHERE node_id = $1`, nodeID).Scan(&reported)
 	if err != nil {

@@ -93,7 +93,7 @@ func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) 
 	decisions := s.target.schedule(hosts)
 	s.Selected = map[string]bool{}
 	var ineligible []scheduler.Decision
-	var untrusted []string // names of nodes whose volumes were open to deploy tokens
+	var untrusted []string // names of nodes whose volumes a non-admin token could have written
 	for i, d := range decisions {
 		s.Selected[d.NodeID] = d.Selected
 		if d.Eligible {
@@ -352,7 +352,8 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 		}
 		maps.Copy(p.Images, pinned)
 	}
-	// Only the server resolves images in its registry, whatever the node has reported.
+	// Only the server resolves images in its registry, so ignore any digest that the
+	// node has reported.
 	for service := range r.Images {
 		p.Images[service] = api.NodeImage{ID: p.Images[service].ID, Digest: r.Digests[service]}
 	}

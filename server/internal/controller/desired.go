@@ -15,7 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/trace"
 )
 
-// params is what a rollout stores about the request that began it.
+// params holds the details of the request that began a rollout. It is stored with
+// the rollout.
 type params struct {
 	// A named node is stored by ID, so that another machine does not get the app
 	// by taking over the name.
@@ -27,7 +28,7 @@ type params struct {
 	// Trace is the request's trace context, if it had one.
 	Trace trace.Context `json:"trace,omitzero"`
 	// DatabaseNode is the ID of the node that had the app's databases. If they are
-	// recreated elsewhere, it takes another deploy to move the app.
+	// recreated elsewhere, the app moves only with the next deploy.
 	DatabaseNode string `json:"database_node,omitempty"`
 }
 
@@ -43,7 +44,7 @@ type target struct {
 
 func newTarget(r revision.Revision, p params) (target, error) {
 	sample := deployPayload(r, "dep")
-	sample.Spec = r.Redacted // in a dry run, the images that need the registry do not exist yet
+	sample.Spec = r.Redacted // in a dry run, built and mirrored images do not exist yet
 	payload, err := json.Marshal(sample)
 	if err != nil {
 		return target{}, fmt.Errorf("encode payload: %w", err)
@@ -63,8 +64,8 @@ func loadTarget(tx *store.Tx, r rollout.Rollout) (t target, err error) {
 	return t, err
 }
 
-// origin returns the origin of t's commands. Those that follow the end of the
-// rollout, possibly by months, are not part of the request's trace.
+// origin returns the origin of t's commands. Commands that are queued after the
+// rollout has ended, possibly months later, are not part of the request's trace.
 func (t target) origin() command.Origin {
 	if !t.Open() {
 		return command.Origin{Operator: t.Operator}

@@ -49,9 +49,9 @@ func (c *Controller) ListPlacement(
 	return page, err
 }
 
-// planAllApps returns the planned action for every app on each node that has it or
-// will get it, and lists the deployments of unknown apps (orphans). If node IDs
-// are given, it returns only the results for those nodes.
+// planAllApps returns the planned action for every app on each node that runs it or
+// will run it, and lists the deployments of unknown apps (orphans). If node IDs are
+// given, it returns only the results for those nodes.
 func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Difference, err error) {
 	apps, err := queryApps(tx, `ORDER BY name`)
 	if err != nil {

@@ -75,7 +75,7 @@ func markLost(nodes []scheduler.Node, after time.Duration) {
 	}
 }
 
-// observed is what the server knows about one app on one node.
+// observed is the observed state of one app on one node.
 type observed struct {
 	// The deployment that is present, if any.
 	deploymentID string
@@ -242,8 +242,7 @@ func matchesPlacement(n *scheduler.Node, p api.Placement) bool {
 	return p.Node == n.ID || p.Node == "" && !p.IsEmpty() && node.Row{Labels: n.Labels}.HasLabels(p.Labels)
 }
 
-// addLoad fills in the number of apps on each host and what they reserve, and the
-// ports that the node itself uses.
+// addLoad fills in each host's app count, reserved resources and system ports.
 func addLoad(tx *store.Tx, hosts []host) error {
 	type reservation struct {
 		cpuCores float64

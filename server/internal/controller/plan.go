@@ -41,7 +41,7 @@ func (t target) schedule(hosts []host) []scheduler.Decision {
 		nodes[i].HasApp, nodes[i].HasVolumes = h.hasApp() || h.orphan || chosen, h.hasVolumes
 		nodes[i].OldestVolumeID = h.oldestVolumeID
 		if h.ID == t.Placement.Node {
-			app.Placement.Node = h.Name // for readable reasons
+			app.Placement.Node = h.Name // so that the scheduler's reasons show the name, not the ID
 		}
 	}
 	return scheduler.Schedule(app, nodes)
@@ -156,7 +156,8 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 	return c
 }
 
-// deferToRollout describes a host that only the latest rollout may change.
+// deferToRollout returns a report-only change for a host that only the latest
+// rollout may update.
 func (p *planner) deferToRollout(c change, next scheduler.Decision) change {
 	c.selected, c.want = true, p.next.Version
 	reason := fmt.Sprintf("%s; the rollout of revision %d is %s", next.Reason, c.want, p.next.State)
@@ -217,8 +218,8 @@ func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	case c.failures > 0 && p.now.Before(retryAt):
 		return c.notReady(fmt.Sprintf("revision %d failed; retrying at %s", c.want, retryAt.UTC().Format(time.RFC3339)))
 	case c.failures == 0 && p.behind(c.host) && len(p.failed) >= max(p.stable.Policy.MaxFailures, 1):
-		// This limit does not apply to nodes without the app, where a failure breaks
-		// nothing and a failover may be waiting.
+		// This limit does not apply to nodes without the app, because a failure there breaks
+		// nothing, and the deploy may be an urgent failover.
 		return c.notReady(fmt.Sprintf("waiting for revision %d to succeed on %s (max_failures is %d)",
 			c.want, p.failed[0].Name, p.stable.Policy.MaxFailures))
 	}

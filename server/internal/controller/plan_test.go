@@ -88,11 +88,11 @@ func TestMarkLost(t *testing.T) {
 		offlineMinutes []time.Duration // by node; 0 means online
 		want           bool            // for the first node
 	}{
-		{"too early", []time.Duration{4, 0}, false},
+		{"not offline long enough", []time.Duration{4, 0}, false},
 		{"one of two", []time.Duration{5, 0}, true},
 		{"minority", []time.Duration{5, 5, 0, 0, 0}, true},
-		{"half together", []time.Duration{5, 4, 0, 0}, false},
-		{"others long gone", []time.Duration{5, 900, 900, 0}, true},
+		{"half went offline together", []time.Duration{5, 4, 0, 0}, false},
+		{"others went offline much earlier", []time.Duration{5, 900, 900, 0}, true},
 	} {
 		var nodes []scheduler.Node
 		for _, minutes := range tt.offlineMinutes {

@@ -18,7 +18,7 @@ import (
 )
 
 // PauseAfterRestore marks the desired state in a restored database as unreviewed,
-// and what it records about each node as unconfirmed. Call it with [fleetpause.Set].
+// and marks every active machine as unreported. Call it with [fleetpause.Set].
 func PauseAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		INSERT INTO unreported_nodes (node_id, restored_at) SELECT id, $1 FROM nodes WHERE `+node.IsActiveMachine+`
@@ -50,9 +50,9 @@ func NodeReported(tx *store.Tx, nodeID string, asOf time.Time) error {
 	return err
 }
 
-// expireUnreported stops waiting for a report after a restore from nodes that are
-// not expected to have any apps and have been connected for ReportTimeout. The timeout
-// starts again after an outage, during which they could not report.
+// expireUnreported stops waiting for a node's first report after a restore if the
+// node is not expected to have any apps and has been connected for ReportTimeout.
+// The timeout restarts after a server outage, during which nodes could not report.
 func (c *Controller) expireUnreported(ctx context.Context) error {
 	const (
 		seenAt              = `(SELECT seen_at FROM nodes WHERE id = unreported_nodes.node_id)`

@@ -36,7 +36,7 @@ func TestControllerWaitsForResumeAndNodeReportsAfterRestore(t *testing.T) {
 		}
 		f.completeCommands("a:1")
 		f.elapse(servertest.OfflineAfter)
-		f.completeCommands("d:1") // it has nothing to report
+		f.completeCommands("d:1") // d has no apps, so the wait for its report times out
 		f.reportState("b", api.DeploymentRunning)
 		f.completeCommands("b:remove")
 	})

@@ -116,7 +116,7 @@ func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
 			f.t.Fatalf("audit.List() = %+v, %v; want 2 entries", log.Items, err)
 		}
 		f.wantContains("first entry", log.Items[0], "Operation:automatic rollback Target:web")
-		f.wantContains("its summary", log.Items[0].Summary, "revision 2: the update failed")
+		f.wantContains("summary of the first entry", log.Items[0].Summary, "revision 2: the update failed")
 		f.wantContains("second entry", log.Items[1], "Operation:automatic pause Target:web")
 	})
 }

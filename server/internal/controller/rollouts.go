@@ -55,7 +55,7 @@ func findRollout(tx *store.Tx, ref string) (rollout.Rollout, error) {
 			r, err = rollout.Latest(tx, a.id)
 		}
 	}
-	app := r.Subject // empty for an agent rollout, so no token that is limited to apps may use it
+	app := r.Subject // empty for an agent rollout, which app-limited tokens may not use
 	if r.ID == "" {
 		app = ref
 	}

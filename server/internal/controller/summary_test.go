@@ -85,7 +85,7 @@ func (f *fixture) listNodes(search string) (ids []string) {
 }
 
 // changeRandomly makes one change and describes it. newName is an unused node name.
-// Many random requests are invalid, so it ignores all but internal errors.
+// Many random requests are invalid, so it fails the test only on internal errors.
 func (f *fixture) changeRandomly(random *rand.Rand, newName string) string {
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
 	try := func(_ any, err error) {

@@ -138,7 +138,7 @@ func warnings(r dbrecord.Record, d api.Database, links []link, now time.Time) (l
 			list = append(list, fmt.Sprintf(format, args...))
 		}
 	}
-	// Lists show only the start of the warnings, so the most important one is first.
+	// List views truncate the warnings, so the most important one is first.
 	add(r.State == api.DatabaseLost, "%s", api.AsError(r.RequireState()).Detail)
 	add(d.Backups.Error != "", "%s", d.Backups.Error)
 	if r.State == api.DatabaseLost {

@@ -24,7 +24,7 @@ type fixture struct {
 	*servertest.Agent
 	t             *testing.T
 	ctx           context.Context // authenticated as an admin
-	id            string          // of the database
+	id            string          // database ID
 	provisionedBy string
 	password      string
 }

@@ -111,8 +111,8 @@ func (s *Service) Stop(ctx context.Context, req api.DatabaseActionRequest) (api.
 	return s.startOperation(ctx, req, api.OperationStop, stop)
 }
 
-// Update implements [api.UpdateDatabase]. The allowed apps change at once. The
-// limits of a database that was stopped or has never run apply when it starts.
+// Update implements [api.UpdateDatabase]. The allowed apps change at once. If the
+// database was stopped or has never run, new limits apply when it starts.
 func (s *Service) Update(ctx context.Context, req api.UpdateDatabaseRequest) (api.OperationResponse, error) {
 	update := func(tx *store.Tx, r *dbrecord.Record, _ *api.Operation) error {
 		if req.AllowedApps != nil {
