@@ -40,8 +40,9 @@ func appendLog(tx *store.Tx, log api.DatabaseLog) error {
 	if len(log.Lines) == 0 {
 		return nil
 	}
-	// Conflict with a concurrent report, such as a retry that reached another server.
-	// Otherwise, both would store the lines, and readers could miss the later commit.
+	// Lock the row to serialize with a concurrent report, such as a retry that reached
+	// another server. Otherwise, both would store the lines, and readers could miss the
+	// later commit.
 	if _, err := tx.Exec(`UPDATE databases SET node_id = node_id WHERE id = $1`, log.DatabaseID); err != nil {
 		return fmt.Errorf("lock database: %w", err)
 	}

@@ -70,7 +70,7 @@ func (o *Observer) CommandChanged(tx *store.Tx, c command.Command, to api.State,
 	}
 	r, p, err := loadCommandTarget(tx, c)
 	if errors.Is(err, api.NotFound) {
-		return nil // purged
+		return nil // the database has been purged
 	} else if err != nil {
 		return err
 	}
@@ -89,7 +89,8 @@ func (o *Observer) CommandChanged(tx *store.Tx, c command.Command, to api.State,
 	case c.Kind == api.DBPurge.Name() && failure == "":
 		return purge(tx, r)
 	case c.Kind == api.DBPurge.Name() || !current || r.RemovedAt != 0:
-		// The next report has a more recent state than a late result.
+		// Nothing to apply. In particular, a late result is ignored, because the node's next
+		// report is more recent.
 	case failure != "":
 		err = recordCommandFailure(tx, &r, c, failure)
 	case c.Kind == api.DBStop.Name():

@@ -66,7 +66,7 @@ func (s *Service) reconcileDatabase(tx *store.Tx, id string) error {
 	paused := !pausedAt.IsZero()
 	switch gone := r.RemovedAt != 0 || !r.NodeActive; {
 	case gone && r.Redeploying:
-		// PasswordStale stays set, for a node that takes the database over.
+		// Leave PasswordStale set, in case another node takes over the database.
 		return s.finishRotation(tx, r, []string{"the database is " + string(r.State)})
 	case r.Redeploying && !r.PasswordStale && (!paused || r.CommandEndedAt >= pausedAt.UnixMilli()):
 		// While the fleet is paused, redeploy only if an operator has applied the
@@ -82,8 +82,8 @@ func (s *Service) reconcileDatabase(tx *store.Tx, id string) error {
 	return nil
 }
 
-// repairPassword applies the stored password, unless that could cut off an app
-// that the server cannot redeploy.
+// repairPassword applies the stored password, unless that could lock out an app that
+// the server cannot redeploy.
 func (s *Service) repairPassword(tx *store.Tx, r dbrecord.Record) error {
 	if reported, err := controller.HasReported(tx, r.NodeID); err != nil || !reported {
 		return err
@@ -110,8 +110,8 @@ func (s *Service) queueAutomatic(tx *store.Tx, r *dbrecord.Record, queue func() 
 	return dbrecord.Save(tx, *r)
 }
 
-// isRejection reports whether a command was refused, rather than failing to be
-// stored.
+// isRejection reports whether err means that the node cannot accept a command, as
+// opposed to a storage error.
 func isRejection(err error) bool {
 	cause, ok := errors.AsType[*api.Error](err)
 	return ok && cause.NextAction() == api.ActionGiveUp
@@ -207,8 +207,8 @@ func (s *Service) beginPurge(tx *store.Tx, r dbrecord.Record) error {
 }
 
 // hasFailedRecovery reports whether another database was created from a backup of
-// this one and never received the data. It includes removed databases, because
-// removing one is the first step of trying again.
+// the given database and never received the data. It includes removed databases,
+// because removing one is the first step of trying again.
 func hasFailedRecovery(tx *store.Tx, id string) (failed bool, err error) {
 	err = tx.QueryRow(`
 		SELECT EXISTS (

@@ -24,7 +24,7 @@ func (s *Service) Report(ctx context.Context, req api.DatabaseReport) (api.Empty
 		unmanaged, err = s.applyReport(tx, nodeID, req)
 		return err
 	})
-	for _, status := range unmanaged { // separately, because a rejected report is rolled back
+	for _, status := range unmanaged { // in separate transactions, because a rejected report is rolled back
 		if err := s.recordUnmanaged(ctx, nodeID, status); err != nil {
 			return api.EmptyResult{}, err
 		}
@@ -33,7 +33,7 @@ func (s *Service) Report(ctx context.Context, req api.DatabaseReport) (api.Empty
 }
 
 // applyReport stores a report. It returns the databases that it ignored or rejected,
-// even with an error.
+// even if it also returns an error.
 func (s *Service) applyReport(
 	tx *store.Tx, nodeID string, req api.DatabaseReport,
 ) (unmanaged []api.DatabaseStatus, err error) {
@@ -105,7 +105,8 @@ func (s *Service) isGenuine(tx *store.Tx, subject api.Subject) (bool, error) {
 
 // lostInRestore reports whether the ID of a database that has no record proves that the
 // server created it, and that a restore may have lost the record. Any other database
-// with an authentic ID was removed, and its former node must not bring it back.
+// with an authentic ID was removed, and its former node must not be able to recreate
+// its record.
 func (s *Service) lostInRestore(tx *store.Tx, id, name string) (bool, error) {
 	if ok, err := dbrecord.IsAuthentic(tx, s.cfg.Vault, id, name); err != nil || !ok {
 		return false, err
@@ -153,7 +154,7 @@ func (s *Service) applyStatus(tx *store.Tx, r dbrecord.Record, status api.Databa
 	return dbrecord.Save(tx, r)
 }
 
-// setStatus copies what a node observed into r.
+// setStatus copies the status that a node reported into r.
 func setStatus(tx *store.Tx, r *dbrecord.Record, running bool, status api.DatabaseStatus) {
 	// Retain the reason for a failed start, which a later report may not repeat.
 	if running || r.Running || status.Message != "" {
@@ -208,9 +209,9 @@ func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api
 		newEvent(*r, "database_password_stale", "changed after the server's backup; it will get a new password"))
 }
 
-// adopt records a database that was created after the backup that the server was
-// restored from, if its ID proves that. No app may link to it until an admin allows
-// that again.
+// adopt recreates the record of a database that was lost in a server restore. It
+// does nothing unless the ID proves that the server created the database. No app may
+// link to the database until an admin allows it again.
 func (s *Service) adopt(tx *store.Tx, nodeID string, status api.DatabaseStatus) error {
 	if status.Spec == nil {
 		return nil

@@ -228,12 +228,13 @@ func TestNodeCannotInventDatabases(t *testing.T) {
 	})
 }
 
-// A node knows the authentic IDs of the databases that it once had.
+// A node still has the authentic IDs of databases that were removed from it.
 func TestNodeCannotReclaimRemovedDatabase(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		removed := unknownDatabase(f.newID("users"), "users")
 		f.restoreServer()
-		// adopted restores a backup of the given age, some days after the database was created.
+		// adopted simulates a restore restoreDay days after the database was created, from a
+		// backup that is backupAgeDays old. It returns the number of databases adopted.
 		adopted := func(restoreDay, backupAgeDays int) int {
 			at := store.IDTime(removed.DatabaseID).AddDate(0, 0, restoreDay).UnixMilli()
 			f.Exec(t, `UPDATE timelines SET id = $1, snapshot_at = started_at - $2`,
@@ -276,7 +277,7 @@ func TestRestoredServerRepairsPassword(t *testing.T) {
 		f.resumeFleet()
 		f.provision(f.reconcile("db.provision")[0].ID)
 		if f.password == oldPassword {
-			t.Error("the password from the backup came back")
+			t.Error("the password from the backup was applied again")
 		}
 		equal(t, "password of the app",
 			f.runDeploy(f.reconcile("deploy")[0].ID, api.InstanceRunning)[0].Password, f.password)

@@ -16,9 +16,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// takeOver moves what a report mentions from the nodes that the reporting node
-// replaced to that node. The join token is the authorization, and the report shows
-// that the machine has the data. See PROTOCOL.md, "Takeover after a rejoin".
+// takeOver reassigns the reported databases and volume backups to the reporting
+// node, if they belong to a node that it replaced. The join token authorizes this,
+// and the report shows that the machine has the data. See PROTOCOL.md, "Takeover
+// after a rejoin".
 func (s *Service) takeOver(tx *store.Tx, nodeID string, report api.DatabaseReport) error {
 	predecessors, err := node.Predecessors(tx, nodeID)
 	if err != nil || len(predecessors) == 0 {
@@ -82,8 +83,8 @@ func (s *Service) moveDatabase(tx *store.Tx, r dbrecord.Record, to node.Row) err
 	return event.Record(tx, newEvent(r, "database_adopted", detail))
 }
 
-// moveVolumeBackups moves the backups and schedules of each volume of the old node
-// that the new one has a backup of.
+// moveVolumeBackups moves the backups and schedules of the old node's volumes to the
+// new node. It skips a volume unless the new node has reported one of its backups.
 func moveVolumeBackups(tx *store.Tx, oldID string, to node.Row, local []api.LocalBackup) error {
 	records, err := backuprecord.Select(tx, `WHERE b.node_id = $1 AND b.subject_type = $2`, oldID, api.SubjectVolume)
 	if err != nil {
@@ -116,7 +117,7 @@ func moveBackups(tx *store.Tx, from api.Subject, n node.Row) error {
 const unmanagedInterval = 24 * time.Hour
 
 // recordUnmanaged records an event for a database that a node is running although
-// the server does not attribute it to that node.
+// the server has no record of it on that node.
 func (s *Service) recordUnmanaged(ctx context.Context, nodeID string, status api.DatabaseStatus) error {
 	if status.State != api.DatabaseRunning || status.Spec == nil {
 		return nil

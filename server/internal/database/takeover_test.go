@@ -66,9 +66,9 @@ func TestReplacementOfRevokedNodeTakesOverDatabase(t *testing.T) {
 func TestOnlyOneReplacementTakesOverDatabase(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		sibling := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "db-2", Replaces: f.ID}, api.JoinRequest{})
-		stranger := f.JoinWith(t, api.CreateJoinTokenRequest{Replaces: f.Join(t, "db-3").ID}, api.JoinRequest{})
+		unrelated := f.JoinWith(t, api.CreateJoinTokenRequest{Replaces: f.Join(t, "db-3").ID}, api.JoinRequest{})
 		f.rejoin()
-		servertest.WantCode(t, "replacement of another node", f.reportFrom(stranger), api.NotOwner)
+		servertest.WantCode(t, "replacement of another node", f.reportFrom(unrelated), api.NotOwner)
 		equal(t, "state", f.get().State, api.DatabaseLost)
 
 		f.check(f.reportFrom(f.Agent))
@@ -78,7 +78,7 @@ func TestOnlyOneReplacementTakesOverDatabase(t *testing.T) {
 	})
 }
 
-func TestTakeoverRemembersUnappliedPassword(t *testing.T) {
+func TestTakeoverAppliesPendingPassword(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		oldPassword := f.password
 		f.rotate().must(t)

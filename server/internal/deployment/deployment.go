@@ -18,7 +18,7 @@ import (
 type Row struct {
 	api.Deployment
 	RevisionID  string   // the revision may have been pruned
-	Seq         int64    // sequence number of the last command that applied to it
+	Seq         int64    // sequence number of the last command that changed the deployment
 	HostAccess  bool     // the revision has root-equivalent settings, such as bind mounts
 	Services    []string // names from the spec, as opposed to those the node reports
 	Desired     int      // expected instances, excluding completed ones
@@ -40,8 +40,8 @@ func (d Row) Present() bool { return Live(d.State) || d.State == api.DeploymentU
 // It must be identical to the condition of deployments_active_idx.
 const IsActive = `d.state IN ('waiting', 'starting', 'running', 'degraded', 'stopped', 'unknown')`
 
-// IsAssigned is like [IsActive], but excludes a deployment that had ended and is active
-// again only because its node reported so.
+// IsAssigned is like [IsActive], but excludes a deployment that had ended and is
+// active again only because its node reported it as running.
 const IsAssigned = IsActive + ` AND NOT d.revived`
 
 // IsOffline is the SQL condition that the node n has stopped sending heartbeats.

@@ -108,8 +108,9 @@ func Update(tx *store.Tx, d Row, c Change) error {
 
 // markRevived flags an inactive deployment that its node reports as running again.
 // Such a deployment has no routes or certificates, because a compromised node could
-// have forged the report. It is exempt if it gains nothing: the app is still assigned
-// to the node, and d has the same routes or is of the latest revision.
+// have forged the report. It is not flagged if forging it would gain the node
+// nothing: the app is still assigned to the node, and d has the same routes as the
+// assigned deployment or belongs to the latest revision.
 func markRevived(tx *store.Tx, d Row) error {
 	_, err := tx.Exec(`
 		UPDATE deployments SET revived = NOT EXISTS (
@@ -229,8 +230,9 @@ func Problem(instances []api.Instance) string {
 }
 
 // NodeReverted handles a node whose disk was restored from a snapshot. applied is
-// the sequence number of the last command in that snapshot. Deployments that have
-// ended since may be running again, so they become unknown until the node reports.
+// the sequence number of the last command in that snapshot. Deployments that ended
+// after the snapshot may be running again, so they become unknown until the node
+// reports.
 func NodeReverted(tx *store.Tx, nodeID string, applied int64) error {
 	ended, err := query(tx, `
 		WHERE d.node_id = $1 AND d.state IN ('replaced', 'removed') AND d.ran

@@ -18,8 +18,8 @@ type Summary struct {
 	HostAccess bool // a revision with host access may be running
 }
 
-// Summaries summarizes the named apps, or all apps if names is nil. Apps that no
-// node has are omitted.
+// Summaries summarizes the named apps, or all apps if names is nil. Apps that are
+// not deployed on any node are omitted.
 func Summaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 	load := func(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, names) }
 	wanted, summaries := map[string]bool{}, map[string]Summary{}
@@ -85,8 +85,8 @@ type statusRow struct {
 }
 
 // queryStatus returns the active deployments, and the failed ones of each app's
-// latest revision that were not retried, oldest first. If there are values, column
-// must have one of them.
+// latest revision that were not retried, oldest first. If values is not empty, it
+// returns only the rows whose column has one of those values.
 func queryStatus(tx *store.Tx, column string, values []string) ([]statusRow, error) {
 	var filter store.Filter
 	filter.In(column, values)

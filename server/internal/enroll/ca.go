@@ -91,9 +91,10 @@ func (s *Service) FinishCA(ctx context.Context, req api.FinishCARequest) (api.CA
 // errUnchanged rolls back a rotation step that has nothing to do.
 var errUnchanged = errors.New("the keys are unchanged")
 
-// rotate runs one step of a CA rotation, if check accepts the status before it, and
-// records an event with check's message if the keys changed. The result lists the
-// nodes that are pending, or that were until this step.
+// rotate runs one step of a CA rotation. It first calls check with the current
+// status, and stops if check fails. If the keys change, it records an event with the
+// message that check returned. The result lists the nodes that are pending or were
+// pending before this step.
 func (s *Service) rotate(
 	ctx context.Context, kind string, step func(*store.Tx) (bool, error), check func(api.CA) (string, error),
 ) (ca api.CA, err error) {

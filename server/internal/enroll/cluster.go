@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// clusterRecord holds what a cluster passes on to its successor.
+// clusterRecord holds the settings that a cluster's replacement inherits.
 type clusterRecord struct {
 	name     string
 	maxTier  *int // of the Helm release; nil before the join
@@ -42,8 +42,8 @@ func prepareCluster(
 	if err != nil {
 		return nil, err
 	}
-	// The agent reports maxTier, so using it alone would let a compromised agent
-	// choose the RBAC rules that the command grants.
+	// The agent reports maxTier, so relying only on that value would let a compromised
+	// agent choose the RBAC rules that the Helm command grants.
 	replacedTier := replaced.settings.EffectiveTier(replaced.maxTier)
 	install := &api.KubernetesInstall{
 		Tier:      cmp.Or(requested.Tier, replacedTier, new(api.KubeTierWorkloads)),
@@ -57,7 +57,8 @@ func prepareCluster(
 	}
 	limit := replaced.settings
 	if *install.Tier < api.KubeTierWorkloads {
-		// Whoever runs the command could raise access.tier.
+		// Enforce the tier on the server too, because whoever runs the Helm command could
+		// raise access.tier.
 		limit = narrowScope(limit, api.Settings{Tier: install.Tier})
 	}
 	_, err = limitScope(tx, id, limit)
@@ -65,8 +66,8 @@ func prepareCluster(
 }
 
 // predecessorsQuery selects the earlier records of cluster $1, most recently removed
-// first: the one that it replaces ($2), those that replaced that one in turn, and those
-// with the same machine ID. Joins that were never approved do not count.
+// first: the cluster that it replaces ($2), any later replacements of $2, and
+// clusters with the same machine ID. Joins that were never approved do not count.
 const predecessorsQuery = `
 	WITH RECURSIVE chain(id) AS (
 		SELECT id FROM nodes WHERE id = $2
@@ -100,9 +101,10 @@ func supersedePredecessors(tx *store.Tx, id, replacedID string) error {
 	return markDeleted(tx, ids...)
 }
 
-// deleteEarlierNamesakes deletes the removed clusters that had a cluster's name before
-// it, so that the name does not refer to one of them once that cluster is deleted.
-func deleteEarlierNamesakes(tx *store.Tx, id string) error {
+// deleteEarlierWithSameName deletes earlier, removed clusters that have the same name
+// as the given cluster. Otherwise, the name would resolve to one of them once the
+// given cluster is deleted.
+func deleteEarlierWithSameName(tx *store.Tx, id string) error {
 	ids, err := tx.QueryStrings(`
 		SELECT p.id FROM nodes n JOIN nodes p ON p.name = n.name AND p.kind = n.kind
 		WHERE n.id = $1 AND p.status IN ('revoked', 'left') AND p.revoked_at <= n.revoked_at`, id)
@@ -162,7 +164,7 @@ func union[S ~string](a, b []S) []S {
 }
 
 // addHelmCommand completes the response for a cluster's token. If replacedID is not
-// empty, the command also works if the release exists.
+// empty, the command also works if the Helm release already exists.
 func (s *Service) addHelmCommand(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) error {
 	install := helm.Install{
 		Namespace: res.Kubernetes.Namespace, Release: res.Kubernetes.Release, Tier: *res.Kubernetes.Tier,

@@ -118,7 +118,8 @@ func (j *joinAttempt) consumeToken(tx *store.Tx) (retry bool, err error) {
 	case t.usedAt != 0 && t.usedKeyHash == keyHash && now-t.usedAt <= api.JoinRetryWindow.Milliseconds():
 		return true, j.nodes.CheckJoined(tx, t.nodeID)
 	case t.usedAt != 0:
-		// A reinstalled release has its old token, and a new one would only fail with this error.
+		// A reinstalled Helm release reuses its old token. Report that the cluster is
+		// already connected, because a new token would fail for that reason too.
 		if kind == api.NodeKindKubernetes && !t.allowMachineReuse {
 			if err := checkNotEnrolled(tx, j.req.MachineID, "", ""); err != nil {
 				return false, err

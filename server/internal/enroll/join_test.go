@@ -207,7 +207,7 @@ func TestDuplicateMachineErrorNamesNode(t *testing.T) {
 		servertest.WantCode(t, "cloned machine", err, api.MachineEnrolled)
 		if err == nil || !strings.Contains(err.Error(), "original") ||
 			!strings.Contains(err.Error(), "beckon token create --replaces original") {
-			t.Errorf("Join() = %v, want a suggestion to revoke the original", err)
+			t.Errorf("Join() = %v, want a suggestion to replace the original", err)
 		}
 		page, err := f.Events.List(t.Context(), api.ListEventsRequest{Node: token.NodeID})
 		if err != nil || len(page.Items) != 2 || page.Items[1].Kind != "machine_already_enrolled" ||

@@ -56,7 +56,7 @@ func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n 
 			return err
 		}
 		if row.Kind == api.NodeKindKubernetes {
-			if err := deleteEarlierNamesakes(tx, row.ID); err != nil {
+			if err := deleteEarlierWithSameName(tx, row.ID); err != nil {
 				return err
 			}
 		}
@@ -93,8 +93,9 @@ func markDeleted(tx *store.Tx, ids ...string) error {
 	return nil
 }
 
-// checkNoData returns an error with the given code if a node has databases, or
-// backups whose off-node copy is unfinished, such as that of a removed database.
+// checkNoData returns an error with the given code if a node has databases, or has
+// backups that have not been copied off the node yet, such as the final backup of a
+// removed database.
 func checkNoData(tx *store.Tx, id string, code api.Code) error {
 	records, err := dbrecord.OnNode(tx, id)
 	if err != nil {

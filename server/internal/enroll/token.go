@@ -139,7 +139,8 @@ func labelWarnings(tx *store.Tx, id, replacedID string) ([]string, error) {
 
 var plainWord = regexp.MustCompile(`^[\w:/.@+=-]+$`)
 
-// shellWord quotes s if a shell could interpret it, like the brackets of an IPv6 URL.
+// shellWord quotes s if it contains shell metacharacters, such as the brackets of an
+// IPv6 URL.
 func shellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s

@@ -103,7 +103,7 @@ func (s *Service) propagateName(tx *store.Tx, before, after node.Row) error {
 	if err := s.controller.NodeRenamed(tx, after.ID, before.Name, after.Name); err != nil {
 		return err
 	}
-	// An agent learns its name from the response to a heartbeat with an [api.Hello].
+	// An agent receives its name in the response to a heartbeat with an [api.Hello].
 	tx.AfterCommit(func() { s.presence.RequestHello(after.ID) })
 	return event.Record(tx, api.Event{
 		Kind: "node_renamed", NodeID: after.ID, Message: before.Name + " was renamed to " + after.Name,

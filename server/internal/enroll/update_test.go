@@ -29,7 +29,7 @@ func TestRenameNode(t *testing.T) {
 		f.UpdateNode(t, api.UpdateNodeRequest{Node: "web", Name: "front"})
 
 		if !a.Heartbeat(t, api.HeartbeatRequest{}).HelloRequested {
-			t.Error("no hello was requested, so the agent would not learn its name")
+			t.Error("no hello was requested, so the agent would not receive its new name")
 		}
 		if res := a.Heartbeat(t, hello); res.Name != "front" || res.HelloRequested {
 			t.Errorf("response to the hello = %+v, want the new name", res)

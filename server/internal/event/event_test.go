@@ -42,14 +42,14 @@ func TestEventsAreListedInOrder(t *testing.T) {
 		start := f.Clock.Now()
 		record(t, f, api.Event{NodeID: "node_1", Subject: "cmd_1"}, "a", "b")
 		f.Clock.Advance(time.Minute)
-		record(t, f, api.Event{AppID: "app_1", Message: "words"}, "c", "d", "e")
+		record(t, f, api.Event{AppID: "app_1", Message: "hello"}, "c", "d", "e")
 		all, err := f.Events.List(t.Context(), api.ListEventsRequest{})
 		if err != nil || len(all.Items) != 5 {
 			t.Fatalf("List() = %+v, %v; want 5 events", all, err)
 		}
 		e := all.Items[2]
 		if !e.At.Equal(start.Add(time.Minute)) || e.AppID != "app_1" ||
-			e.Message != "words" || !strings.HasPrefix(e.ID, "evt_") {
+			e.Message != "hello" || !strings.HasPrefix(e.ID, "evt_") {
 			t.Errorf("third event = %+v, want the recorded time, app and message", e)
 		}
 		third := all.Items[2].ID

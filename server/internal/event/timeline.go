@@ -11,9 +11,9 @@ import (
 
 // BeginTimeline records that the database was restored from a backup taken at
 // snapshotAt, and returns the new timeline's ID. As in PostgreSQL, a timeline is
-// the history that follows one restore. Nodes may know of later changes that the
-// database does not. The timeline starts no earlier than the latest event, even
-// if the clock has moved backward.
+// the history that follows one restore. Nodes may have later changes that are
+// missing from the database. The timeline starts no earlier than the latest event,
+// even if the clock has moved backward.
 func BeginTimeline(tx *store.Tx, snapshotAt time.Time) (id string, err error) {
 	var newest int64
 	if err := tx.QueryRow(`SELECT COALESCE(MAX(at), 0) FROM events`).Scan(&newest); err != nil {

@@ -114,7 +114,7 @@ func (s *Service) findCorrupt(ctx context.Context, fingerprint string) (string, 
 
 // markReplaced excludes a corrupt encrypted file from deduplication. It cannot
 // be repaired in place, because revisions pin the digest of its ciphertext and
-// encryption is randomized. Its key remains, for nodes that have cached it.
+// encryption is randomized. Its key is retained for nodes that have cached the file.
 func markReplaced(tx *store.Tx, id string) error {
 	if id == "" {
 		return nil

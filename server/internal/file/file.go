@@ -32,7 +32,7 @@ type Service struct {
 }
 
 // lockName names the lock that prevents the deletion of a blob whose row is about to
-// be inserted. Uploads share it, and deletions hold it exclusively.
+// be inserted. Uploads hold it in shared mode, and deletions hold it exclusively.
 const lockName = "files"
 
 // Consumers finds the apps and nodes that use a file.

@@ -89,7 +89,7 @@ func (s *Service) commit(
 		}
 		return record(tx, res.ID)
 	})
-	if err == nil && res.SHA256 != u.SHA256 { // a second encryption of a known plaintext
+	if err == nil && res.SHA256 != u.SHA256 { // the same plaintext is already stored under another key
 		s.removeContent(ctx, u.SHA256)
 	}
 	return res, err

@@ -28,7 +28,7 @@ func (a afterCommit) Commit() (blob.Descriptor, error) {
 	return a.Writer.Commit()
 }
 
-func TestSweepSparesUploadToAnotherServer(t *testing.T) {
+func TestSweepWaitsForUploadToAnotherServer(t *testing.T) {
 	a, b := servertest.Pair(t)
 	a.Reconfigure(func(c *wiring.Config) {
 		c.Blobs = afterCommit{Store: c.Blobs, fn: func() { // the blob has no row yet
