@@ -80,7 +80,7 @@ func TestLaterCommandsDoNotOvertakeOperation(t *testing.T) {
 		wantQueue(t, b)
 		wantPending(true)
 
-		_, err = f.Commands.ResumeBatch(t.Context(), api.ChangeBatchRequest{ID: second}) // advances only the second batch
+		_, err = f.Commands.ResumeBatch(t.Context(), api.ChangeBatchRequest{ID: second}) // advances only this batch
 		noError(t, errors.Join(err, f.Commands.Advance(t.Context())))
 		wantQueue(t, a, "restart", "stop", "start")
 		wantQueue(t, b, "restart", "stop")
