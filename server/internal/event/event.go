@@ -54,7 +54,8 @@ const maxAgentEventsPerHour = 500
 func AgentQuota(tx *store.Tx, node string) (n int, err error) {
 	err = tx.QueryRow(`
 		SELECT COUNT(*) FROM (SELECT kind, at FROM events WHERE node_id = $1 ORDER BY id DESC LIMIT $2) AS newest
-		WHERE at > $3 AND (kind LIKE 'agent_%' OR kind LIKE 'orphan_%' OR kind = 'result_for_unknown_command')`,
+		WHERE at > $3 AND (kind LIKE 'agent_%' OR kind LIKE 'orphan_%'
+			OR kind IN ('result_for_unknown_command', 'database_unmanaged'))`,
 		node, 2*maxAgentEventsPerHour, tx.Now.Add(-time.Hour).UnixMilli()).Scan(&n)
 	if err != nil {
 		return 0, fmt.Errorf("count agent events: %w", err)
@@ -70,12 +71,16 @@ func AgentQuota(tx *store.Tx, node string) (n int, err error) {
 // isFromAgent matches the same kinds as the query in [AgentQuota].
 func isFromAgent(kind string) bool {
 	return strings.HasPrefix(kind, agentKindPrefix) || strings.HasPrefix(kind, "orphan_") ||
-		kind == "result_for_unknown_command"
+		kind == "result_for_unknown_command" || kind == "database_unmanaged"
 }
 
 // RecordFromAgent is like [Record] for an event that an agent originated. It
-// drops the event if the node's [AgentQuota] is exhausted.
+// drops the event if the node's [AgentQuota] is exhausted, and returns an error for
+// a kind that the quota does not count.
 func RecordFromAgent(tx *store.Tx, e api.Event) error {
+	if !isFromAgent(e.Kind) {
+		return fmt.Errorf("event kind %q does not count toward the agent quota", e.Kind)
+	}
 	if quota, err := AgentQuota(tx, e.NodeID); quota == 0 || err != nil {
 		return err
 	}

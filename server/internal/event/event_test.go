@@ -232,3 +232,28 @@ func TestLimitsApplyWithinOneTransaction(t *testing.T) {
 		}
 	})
 }
+
+func TestEveryAgentEventCountsTowardQuota(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		for _, kind := range append(api.EventKinds(), "agent_custom") {
+			var recordErr error
+			var quota int
+			err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
+				recordErr = event.RecordFromAgent(tx, api.Event{Kind: kind, NodeID: kind})
+				return nil
+			})
+			if err == nil {
+				err = f.Store.View(t.Context(), func(tx *store.Tx) (err error) {
+					quota, err = event.AgentQuota(tx, kind)
+					return err
+				})
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			if recordErr == nil && quota != 499 {
+				t.Errorf("AgentQuota() after a %s event = %d, want 499", kind, quota)
+			}
+		}
+	})
+}
