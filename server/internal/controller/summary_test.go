@@ -125,7 +125,7 @@ func (f *fixture) changeRandomly(random *rand.Rand, newName string) string {
 		f.agents[newName] = f.agents[name]
 		delete(f.agents, name)
 	case "drain":
-		availability := api.Availability(pick("active", "draining"))
+		availability := api.Availability(pick(string(api.Schedulable), string(api.Draining)))
 		f.UpdateNode(f.t, api.UpdateNodeRequest{Node: name, Availability: availability})
 	case "offline":
 		f.setOffline(pick(name, ""))
