@@ -34,8 +34,7 @@ func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l Lo
 	}
 	// Look for a rotation in both the keys and the audit log. The log is not enough:
 	// an earlier restore may have kept the rotated keys but replaced the log with one
-	// that lacks the rotation, or even this backup's last entry. The keys are not
-	// enough: older Beckon versions recorded rotations only in the log.
+	// that lacks the rotation, or even this backup's last entry.
 	differs := string(seal.PinOf(keys.State().CAs[0])) != m.CA
 	if keys.Supersedes(seal.Pin(m.CA)) || l.sameFleet && (l.caRotated || differs) {
 		return keys, KeysRetained

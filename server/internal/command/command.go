@@ -190,8 +190,8 @@ func getForOperator(tx *store.Tx, id string) (Command, error) {
 	return c, auth.RequireApp(tx.CallerContext(), c.App, id)
 }
 
-// redactPayload returns a payload as operators see it. Deploy commands that an
-// earlier version stored contain confidential values.
+// redactPayload returns a payload as operators see it. Stored deploy commands
+// should contain no confidential values, so redacting them again is a safeguard.
 func redactPayload(kind string, payload json.RawMessage) json.RawMessage {
 	if kind != api.Deploy.Name() {
 		return payload
