@@ -4,15 +4,22 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
+	"maps"
 	"net/http"
+	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
+	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
+	"github.com/beckon-fleet/beckon/server/internal/blob"
 	"github.com/beckon-fleet/beckon/server/internal/store"
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
@@ -103,6 +110,81 @@ func TestServerStopsWhenAnotherTakesItsLock(t *testing.T) {
 	defer cancel()
 	if err := s.Run(ctx, Listeners{Agents: listen(t), Operators: listen(t)}); !errors.Is(err, store.ErrLocked) {
 		t.Errorf("Run() = %v, want ErrLocked", err)
+	}
+}
+
+// markLegacySQL makes a database look as if a pre-release version had created it.
+const markLegacySQL = `UPDATE migrations SET name = '0001_init.sql' WHERE name LIKE '0001%'`
+
+// wantLegacyRejected checks that the server and the maintenance commands reject
+// cfg's database without changing any file in its data directory.
+func wantLegacyRejected(t *testing.T, cfg Config) {
+	t.Helper()
+	// A normal start would delete the first file and recreate the second.
+	err := errors.Join(
+		os.WriteFile(filepath.Join(cfg.DataDir, ".tmp-1"), nil, 0o600),
+		os.Remove(filepath.Join(cfg.DataDir, store.DirLockFile)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := durabletest.Files(t, cfg.DataDir)
+	_, newErr := New(t.Context(), cfg)
+	_, tokenErr := MintToken(t.Context(), cfg)
+	_, backupErr := Backup(t.Context(), cfg, io.Discard, "")
+	for name, err := range map[string]error{"New": newErr, "MintToken": tokenErr, "Backup": backupErr} {
+		if !errors.Is(err, store.ErrLegacySchema) {
+			t.Errorf("%s() = %v, want ErrLegacySchema", name, err)
+		}
+	}
+	if !maps.Equal(before, durabletest.Files(t, cfg.DataDir)) {
+		t.Error("the data directory was modified")
+	}
+}
+
+func TestLegacySQLiteDatabaseIsLeftUntouched(t *testing.T) {
+	t.Parallel()
+	dir := populatedDataDir(t)
+	st := openUnchecked(t, "sqlite:"+filepath.Join(dir, backup.DatabaseFile))
+	execSQL(t, st, markLegacySQL)
+	crashed := durabletest.Copy(t, dir) // the change is still in the WAL
+	st.Close()
+	t.Run("after a crash", func(t *testing.T) { wantLegacyRejected(t, Config{DataDir: crashed}) })
+	t.Run("after a clean shutdown", func(t *testing.T) { wantLegacyRejected(t, Config{DataDir: dir}) })
+}
+
+func TestLegacyPostgresDatabaseIsLeftUntouched(t *testing.T) {
+	t.Parallel()
+	url := storetest.Postgres(t)
+	st := openUnchecked(t, url)
+	execSQL(t, st, `CREATE TABLE migrations (name TEXT PRIMARY KEY, checksum TEXT, applied_at BIGINT)`)
+	execSQL(t, st, `INSERT INTO migrations VALUES ('0001_init.sql', 'x', 1)`)
+	wantLegacyRejected(t, Config{DataDir: populatedDataDir(t), Database: url})
+	tables, err := store.PostgresTables(t.Context(), url)
+	if n := countRows(t, st, "migrations"); err != nil || n != 1 || !slices.Equal(tables, []string{"migrations"}) {
+		t.Errorf("got tables %v and %d migrations, %v; want the database unchanged", tables, n, err)
+	}
+}
+
+func TestRestoreRejectsLegacyBackup(t *testing.T) {
+	t.Parallel()
+	dir := populatedDataDir(t)
+	target := durabletest.Copy(t, dir)
+	st := openUnchecked(t, "sqlite:"+filepath.Join(dir, backup.DatabaseFile))
+	execSQL(t, st, markLegacySQL)
+	var data bytes.Buffer
+	source := backup.Source{
+		Store: st, Blobs: blob.Dir(dir), Dir: dir, SecretKeyPath: filepath.Join(dir, backup.SecretKeyFile), Clock: time.Now,
+	}
+	if _, err := source.Write(t.Context(), &data, ""); err != nil {
+		t.Fatal(err)
+	}
+	before := durabletest.Files(t, target)
+	_, err := Restore(t.Context(), Config{DataDir: target}, &data, RestoreOptions{Replace: true})
+	if !errors.Is(err, api.Invalid) || !errors.Is(err, store.ErrLegacySchema) {
+		t.Errorf("Restore() = %v, want ErrLegacySchema", err)
+	}
+	if !maps.Equal(before, durabletest.Files(t, target)) {
+		t.Error("the data directory was modified")
 	}
 }
 

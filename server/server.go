@@ -59,6 +59,10 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, err
 		}
 	}
+	// Check this first, so that a rejected data directory is left untouched.
+	if err := store.CheckNotLegacy(ctx, cfg.Database); err != nil {
+		return nil, err
+	}
 	if err := durable.EnsurePrivateDir(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
@@ -237,6 +241,9 @@ func openShared(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 			"no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir))
 	}
 	if err := store.CheckExists(cfg.Database); err != nil {
+		return nil, cfg, err
+	}
+	if err := store.CheckNotLegacy(ctx, cfg.Database); err != nil {
 		return nil, cfg, err
 	}
 	st, err := store.OpenShared(ctx, cfg.Database, cfg.Clock)

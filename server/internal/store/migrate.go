@@ -115,6 +115,9 @@ func (s *Store) appliedMigrations(ctx context.Context) (checksums map[string]str
 // checkMigrationHistory verifies that the applied migrations are exactly the first
 // len(applied) known ones.
 func checkMigrationHistory(known []migration, applied map[string]string) error {
+	if _, ok := applied[legacyMigration]; ok {
+		return ErrLegacySchema
+	}
 	for _, m := range known[:min(len(known), len(applied))] {
 		checksum, ok := applied[m.name]
 		if !ok {

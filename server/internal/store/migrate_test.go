@@ -178,6 +178,7 @@ func TestOpenRejectsMismatchedSchema(t *testing.T) {
 			schemaV2(), `DELETE FROM migrations WHERE name = '0001_table.sql'`, schemaV2(),
 			"migration 0001_table.sql was skipped",
 		},
+		"legacy schema":  {schemaV1, `UPDATE migrations SET name = '0001_init.sql'`, schemaV1, "pre-release version"},
 		"newer database": {schemaV2(), "", schemaV1, "a newer version has used this database (schema version 2,"},
 		"extra column":   {schemaV1, `ALTER TABLE t ADD COLUMN extra BIGINT`, schemaV1, "is unexpected"},
 		"missing column": {schemaV1, `ALTER TABLE t DROP COLUMN b`, schemaV1, "`table t: b "},

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -74,12 +73,4 @@ func (d sqlite) explainOpenError(err error) error {
 		return fmt.Errorf("the path is a directory; remove it and restore the database from a backup: %w", err)
 	}
 	return fmt.Errorf("%w: %w", errors.Unwrap(cause), err)
-}
-
-// realPath returns the path of the database with symbolic links resolved.
-func (d sqlite) realPath() string {
-	if path, err := filepath.EvalSymlinks(d.path); err == nil {
-		return path
-	}
-	return d.path
 }
