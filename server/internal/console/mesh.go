@@ -2,9 +2,10 @@ package console
 
 import (
 	"fmt"
+	"strconv"
+
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
-	"strconv"
 )
 
 type meshPage struct {

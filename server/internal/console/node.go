@@ -2,11 +2,12 @@ package console
 
 import (
 	"fmt"
+	"net/url"
+	"slices"
+
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/console/chart"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
-	"net/url"
-	"slices"
 )
 
 func loadNodes(r *request) api.Page[api.Node] {
