@@ -86,16 +86,15 @@ func (o *Operators) CreateAdminToken(ctx context.Context) (token string, err err
 // unusedAdminName also skips the names of revoked tokens, so that the audit log
 // does not show one name for two tokens.
 func unusedAdminName(tx *store.Tx) (string, error) {
-	rows, err := tx.Query(`SELECT name FROM operator_tokens WHERE name LIKE $1`, adminName+"%")
+	used, err := tx.QueryStrings(`SELECT name FROM operator_tokens WHERE name LIKE $1`, adminName+"%")
 	if err != nil {
 		return "", fmt.Errorf("list admin token names: %w", err)
 	}
-	used, err := store.Collect(rows, store.ScanText)
 	name := adminName
 	for n := 2; slices.Contains(used, name); n++ {
 		name = fmt.Sprintf("%s-%d", adminName, n)
 	}
-	return name, err
+	return name, nil
 }
 
 // errTokensExist rolls back CreateFirstToken.

@@ -18,8 +18,7 @@ type Origin struct {
 }
 
 func originFrom(ctx context.Context) Origin {
-	operator := auth.OperatorFrom(ctx)
-	return Origin{cmp.Or(operator.Name, operator.ID), trace.FromContext(ctx)}
+	return Origin{auth.OperatorFrom(ctx).DisplayName(), trace.FromContext(ctx)}
 }
 
 // commandSpan builds the trace span of a finished command. It has a child for each

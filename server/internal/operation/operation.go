@@ -46,8 +46,7 @@ func scan(row store.Scanner) (op api.Operation, err error) {
 // caller must end the operation with [Service.Finish].
 func Create(tx *store.Tx, op api.Operation, commandIDs ...string) (api.Operation, error) {
 	op.ID, op.State, op.CreatedAt = cmp.Or(op.ID, tx.NewID("op")), api.OperationRunning, tx.Now
-	operator := auth.OperatorFrom(tx.CallerContext())
-	op.RequestedBy = cmp.Or(operator.Name, operator.ID)
+	op.RequestedBy = auth.OperatorFrom(tx.CallerContext()).DisplayName()
 	if len(commandIDs) > 0 {
 		op.State, op.CommandID = api.OperationPending, commandIDs[0]
 	}
