@@ -30,7 +30,7 @@ func PlaceDatabase(labels api.Labels, memBytes int64, nodes []Node, counts map[s
 	}
 	if len(eligible) == 0 {
 		return nil, api.Errorf(api.NoEligibleNode, "no node can run the database. %s",
-			cmp.Or(Summarize(rejected), "There are no active machines; join one first"))
+			cmp.Or(Summarize(rejected), "There are no active machines; join and approve one first"))
 	}
 	return slices.MinFunc(eligible, func(a, b *Node) int {
 		return cmp.Or(cmp.Compare(counts[a.ID], counts[b.ID]), cmp.Compare(b.MemBytes, a.MemBytes),
