@@ -33,9 +33,9 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 // ListDifferencesRequest holds the parameters of [ListDifferences].
 type ListDifferencesRequest struct{ PageRequest }
 
-// Difference is an app that is not in its desired state on a node. If app is
-// empty, the difference concerns a database, the agent's version, the mesh or
-// else the node's ingress settings.
+// Difference is an app that is not in its desired state on a node. If app is empty,
+// it concerns a database, the agent's version, the mesh, a Kubernetes cluster's scope
+// or else the node's ingress settings.
 type Difference struct {
 	NodeID string `json:"node_id"`
 	// Node name.
@@ -50,15 +50,22 @@ type Difference struct {
 	ActualAgentVersion  string `json:"actual_agent_version,omitempty"`
 	// The node's mesh settings, address or peers differ.
 	Mesh bool `json:"mesh,omitempty"`
+	// Scope with which a Kubernetes cluster resumes collecting. Every active cluster is
+	// listed while the fleet is paused, because a restore may have widened its scope.
+	Scope *InventoryScope `json:"scope,omitempty"`
 }
 
 // Name returns what differs, such as an app's name or "(agent)".
 func (d Difference) Name() string {
-	if d.DesiredAgentVersion != "" {
+	switch {
+	case d.DesiredAgentVersion != "":
 		return "(agent)"
-	}
-	if d.Mesh {
+	case d.Mesh:
 		return "(mesh)"
+	case d.Scope != nil:
+		return "(inventory)"
+	case d.NodeApp.Name() == "":
+		return "(ingress)"
 	}
 	return d.NodeApp.Name()
 }

@@ -163,18 +163,19 @@ func TestPendingClusterHasNoTier(t *testing.T) {
 	}
 }
 
-func TestFleetDiffShowsRestoredScopes(t *testing.T) {
+func TestFleetDiffNamesEachSubject(t *testing.T) {
 	f := newFakeServer(t)
-	second := prodCluster()
-	second.ID, second.Name, second.Scope.ExcludedNamespaces = "c2", "test", []string{"hr"}
-	stub(f, api.GetFleet, api.Fleet{Paused: true})
-	stub(f, api.ListDifferences, api.Page[api.Difference]{})
-	stub(f, api.ListClusters, api.Page[api.Cluster]{Items: []api.Cluster{prodCluster()}, Next: "x"},
-		api.Page[api.Cluster]{Items: []api.Cluster{second}})
-	_, _, errOut := f.run("fleet diff")
-	checkContains(t, errOut,
-		"cluster prod (c1) will resume collecting at tier 2; paused collectors: none; excluded namespaces: none",
-		"cluster test (c2) will resume collecting at tier 2; paused collectors: none; excluded namespaces: hr")
+	update := api.NodeApp{Action: api.PlacementUpdate, Reason: "why"}
+	stub(f, api.GetFleet, api.Fleet{})
+	stub(f, api.ListDifferences, api.Page[api.Difference]{Items: []api.Difference{
+		{Node: "web-1", NodeApp: update},
+		{Node: "prod", NodeApp: update, Scope: &api.InventoryScope{}},
+	}})
+	code, out, errOut := f.run("fleet diff")
+	checkOutput(t, "fleet diff", code, out, errOut, 0, lines(
+		"APP          NODE   ACTUAL  DESIRED  ACTION  REASON",
+		"(ingress)    web-1  -       -        update  why",
+		"(inventory)  prod   -       -        update  why"), "")
 }
 
 func TestNodeCommandsOnCluster(t *testing.T) {

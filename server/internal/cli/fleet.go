@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/server/internal/kubeformat"
 	urfave "github.com/urfave/cli/v2"
 )
 
@@ -61,33 +60,12 @@ func fleetDiffCommand() *urfave.Command {
 		if n := fleet.Value.UnreportedNodes; n > 0 {
 			inv.warn("the list may be incomplete: no report from " + pluralize(n, "node") + " since the restore")
 		}
-		if !fleet.Value.Paused {
-			return nil
+		if fleet.Value.Paused {
+			inv.infof("automatic changes are paused after a restore; allow them with: beckon fleet resume")
 		}
-		defer inv.infof("automatic changes are paused after a restore; allow them with: beckon fleet resume")
-		return warnAboutRestoredScopes(ctx, inv)
+		return nil
 	})
 	return c
-}
-
-// warnAboutRestoredScopes lists the scope of every active cluster. The server
-// cannot determine which scopes the restore changed, because agents do not
-// report their previous scope.
-func warnAboutRestoredScopes(ctx context.Context, inv *invocation) error {
-	for req := (api.ListClustersRequest{Joined: true}); ; {
-		res, err := call(ctx, inv, api.ListClusters, req)
-		if err != nil {
-			return err
-		}
-		for _, c := range res.Value.Items {
-			if c.Status == api.StatusActive {
-				inv.warn(kubeformat.RestoredScopeWarning(c))
-			}
-		}
-		if req.After = res.Value.Next; req.After == "" {
-			return nil
-		}
-	}
 }
 
 func resumeFleet(ctx context.Context, inv *invocation) error {

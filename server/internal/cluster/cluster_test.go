@@ -85,6 +85,29 @@ func TestUpdateChangesSignedScope(t *testing.T) {
 	})
 }
 
+func TestDifferencesListScopesWhilePaused(t *testing.T) {
+	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
+		a := f.JoinCluster(t, "prod", 2)
+		c := update(t, a, api.UpdateClusterRequest{ExcludeNamespaces: []string{"hr", "payroll"}})
+		restored := api.Difference{NodeID: a.ID, Node: "prod", Scope: &c.Scope, NodeApp: api.NodeApp{
+			Action: api.PlacementUpdate,
+			Reason: "collection will resume at tier 2; paused collectors: none; excluded namespaces: hr, payroll",
+		}}
+		for _, step := range []struct {
+			change func(*store.Tx) error
+			want   []api.Difference
+		}{{fleetpause.Set, []api.Difference{restored}}, {fleetpause.Clear, []api.Difference{}}} {
+			if err := f.Store.Update(t.Context(), step.change); err != nil {
+				t.Fatal(err)
+			}
+			page, err := f.Controller.ListDifferences(t.Context(), api.ListDifferencesRequest{})
+			if err != nil || !reflect.DeepEqual(page.Items, step.want) {
+				t.Errorf("ListDifferences() = %+v, %v; want %+v", page.Items, err, step.want)
+			}
+		}
+	})
+}
+
 func TestNodeSettingsCannotChangeScope(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.JoinCluster(t, "prod", 2)

@@ -360,7 +360,7 @@ func (a *actionTester) testRecovery() {
 	waitForAgents()
 	a.admin, a.reader = signIn(a.sc, a.sc.Token), signInWithScope(a.sc, "reader-2", api.ScopeRead)
 	a.expectText("/", "paused after a restore")
-	a.expectText("/recovery", "will resume collecting at tier 2")
+	a.expectText("/recovery", "collection will resume at tier 2")
 	simcluster.Must(a.sc, api.DeleteNode, api.DeleteNodeRequest{Node: cluster.ID})
 
 	batch := a.firstLink("/batches", "/batches/")

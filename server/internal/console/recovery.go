@@ -3,7 +3,6 @@ package console
 import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/console/form"
-	"github.com/beckon-fleet/beckon/server/internal/kubeformat"
 )
 
 // recoveryPage compares the server's records with the nodes, typically after a
@@ -12,24 +11,14 @@ type recoveryPage struct {
 	Fleet       api.Fleet
 	Differences api.Page[api.Difference]
 	Orphans     api.Page[api.Orphan]
-	Scopes      []string // what each cluster will collect when the fleet resumes
 }
 
 func loadRecovery(r *request) recoveryPage {
-	p := recoveryPage{
+	return recoveryPage{
 		Fleet:       get(r, api.GetFleet, api.FleetRequest{}),
 		Differences: get(r, api.ListDifferences, api.ListDifferencesRequest{PageRequest: r.pageRequest()}),
 		Orphans:     get(r, api.ListOrphans, api.ListOrphansRequest{}),
 	}
-	if p.Fleet.Paused {
-		req := api.ListClustersRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}, Joined: true}
-		for _, c := range get(r, api.ListClusters, req).Items {
-			if c.Status == api.StatusActive {
-				p.Scopes = append(p.Scopes, upperFirst(kubeformat.RestoredScopeWarning(c)))
-			}
-		}
-	}
-	return p
 }
 
 var recoveryActions = map[string]anyAction{

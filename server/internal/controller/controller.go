@@ -20,6 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
+	"github.com/beckon-fleet/beckon/server/internal/cluster"
 	"github.com/beckon-fleet/beckon/server/internal/command"
 	"github.com/beckon-fleet/beckon/server/internal/ingress"
 	"github.com/beckon-fleet/beckon/server/internal/mesh"
@@ -47,6 +48,7 @@ type Config struct {
 	Commands *command.Service
 	Ingress  *ingress.Service
 	Mesh     *mesh.Service
+	Clusters *cluster.Service
 	Upgrades *upgrade.Service
 	Audit    *audit.Service
 	Log      *slog.Logger

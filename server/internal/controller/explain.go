@@ -146,28 +146,22 @@ func (c *Controller) ListDifferences(
 		if err != nil {
 			return err
 		}
-		databases, err := databaseDifferences(tx, "")
-		if err != nil {
-			return err
+		databases := func(tx *store.Tx) ([]api.Difference, error) { return databaseDifferences(tx, "") }
+		for _, list := range []func(*store.Tx) ([]api.Difference, error){
+			databases, c.cfg.Upgrades.Differences, ingress.Differences, mesh.Differences, c.cfg.Clusters.Differences,
+		} {
+			more, err := list(tx)
+			if err != nil {
+				return err
+			}
+			items = append(items, more...)
 		}
-		agents, err := c.cfg.Upgrades.Differences(tx)
-		if err != nil {
-			return err
-		}
-		proxies, err := ingress.Differences(tx)
-		if err != nil {
-			return err
-		}
-		meshNodes, err := mesh.Differences(tx)
-		items = slices.Concat(items, databases, agents, proxies, meshNodes)
 		items = slices.DeleteFunc(items, func(d api.Difference) bool {
 			return d.Action == api.PlacementKeep && (d.DesiredRevision == 0 || d.DesiredRevision == d.ActualRevision)
 		})
-		if err == nil {
-			page, err = paginate(items, req.PageRequest, func(d api.Difference) string {
-				return d.Name() + " " + d.Node
-			})
-		}
+		page, err = paginate(items, req.PageRequest, func(d api.Difference) string {
+			return d.Name() + " " + d.Node
+		})
 		return err
 	})
 	return page, err

@@ -1,11 +1,9 @@
 package kubeformat
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -56,18 +54,6 @@ func InventoryWarning(s api.InventorySummary) string {
 		text += ": " + s.Reason
 	}
 	return text
-}
-
-// RestoredScopeWarning states what an active cluster will collect when the fleet resumes
-// after a restore, which may have undone a narrowing of its scope.
-func RestoredScopeWarning(c api.Cluster) string {
-	var paused []string
-	for _, collector := range c.Scope.PausedCollectors {
-		paused = append(paused, string(collector))
-	}
-	return fmt.Sprintf("cluster %s (%s) will resume collecting at tier %d; paused collectors: %s; "+
-		"excluded namespaces: %s", c.Name, c.ID, c.Scope.Tier, cmp.Or(strings.Join(paused, ", "), "none"),
-		cmp.Or(strings.Join(c.Scope.ExcludedNamespaces, ", "), "none"))
 }
 
 // Total returns the number of resources of a kind in c, or "" if it is unknown.

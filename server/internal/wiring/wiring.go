@@ -199,7 +199,7 @@ func New(cfg Config) (*Services, error) {
 	})
 	s.Controller = controller.New(controller.Config{
 		Store: st, Hub: hub, Nodes: s.Nodes, Presence: s.Presence, Commands: s.Commands, Ingress: s.Ingress,
-		Mesh: s.Mesh, Upgrades: s.Upgrades, Audit: s.Audit, Log: cfg.Log,
+		Mesh: s.Mesh, Clusters: s.Clusters, Upgrades: s.Upgrades, Audit: s.Audit, Log: cfg.Log,
 		RescheduleAfter: cfg.RescheduleAfter, ReportTimeout: s.Presence.OfflineAfter(),
 	})
 	s.Apps = app.New(apps, s.Commands, s.Controller)
