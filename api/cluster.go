@@ -163,7 +163,8 @@ type ListClusterResourcesRequest struct {
 	PageRequest
 	// Cluster ID or name.
 	Cluster string `path:"cluster" json:"-"`
-	// Only resources of this kind, named as in kubectl: Pod, pods or po.
+	// Only resources of this kind, named as in kubectl: Pod, pods or po. The name of a
+	// collector, such as workloads, selects all of its kinds.
 	Kind string `query:"kind" json:"-"`
 	// Only resources in this namespace.
 	Namespace string `query:"namespace" json:"-"`
@@ -181,6 +182,6 @@ func (r ListClusterResourcesRequest) Validate() error {
 	if r.Kind == "" {
 		return nil
 	}
-	_, err := ParseKubeKind(r.Kind)
+	_, err := ParseKubeKinds(r.Kind)
 	return err
 }

@@ -107,6 +107,25 @@ func ParseKubeKind(name string) (KubeKind, error) {
 	return "", Errorf(Invalid, "unknown kind %q (valid: %s)", Truncate(name, 64), strings.Join(valid, ", "))
 }
 
+// ParseKubeKinds is like [ParseKubeKind], but also accepts the name of a collector,
+// such as workloads, for all of its kinds. The result is sorted.
+func ParseKubeKinds(name string) (kinds []KubeKind, err error) {
+	for _, info := range kubeKinds {
+		if strings.EqualFold(name, string(info.Collector)) {
+			kinds = append(kinds, info.Kind)
+		}
+	}
+	if len(kinds) > 0 {
+		slices.Sort(kinds)
+		return kinds, nil
+	}
+	kind, err := ParseKubeKind(name)
+	if err != nil {
+		return nil, err
+	}
+	return []KubeKind{kind}, nil
+}
+
 // Collectors returns every collector, ordered by tier.
 func Collectors() []Collector {
 	var collectors []Collector

@@ -20,6 +20,7 @@ func clusterResourcesCommand() *urfave.Command {
 		Description: `KIND is named as in kubectl, such as Pod, pods or po, and selects the columns. The kinds
 are nodes, storageclasses, ingressclasses, namespaces, deployments, statefulsets,
 daemonsets, jobs, cronjobs, pods, services, ingresses and persistentvolumeclaims.
+The name of a collector, such as workloads, selects all of its kinds.
 
 The list comes from the server's copy, and a warning is printed if that may be out of
 date. In JSON output, check that inventory.state is "current".`,
@@ -39,10 +40,10 @@ func listClusterResources(ctx context.Context, inv *invocation) (err error) {
 	if inv.Bool("all-namespaces") && inv.IsSet("namespace") {
 		return cmdline.Usagef("specify at most one of --namespace and --all-namespaces")
 	}
-	var kind api.KubeKind
+	kinds := []api.KubeKind{""}
 	if inv.NArg() > 1 {
-		if kind, err = parseKindArg(inv.Args().Get(1)); err != nil {
-			return err
+		if kinds, err = api.ParseKubeKinds(inv.Args().Get(1)); err != nil {
+			return cmdline.Usagef("%s", api.AsError(err).Detail)
 		}
 	}
 	limit, err := inv.limit()
@@ -54,8 +55,8 @@ func listClusterResources(ctx context.Context, inv *invocation) (err error) {
 		return err
 	}
 	c := cluster.Value
-	resources := newResourceList(c.ID, kind)
-	resources.emptyMessage = noResourcesMessage(inv, c, kind)
+	resources := newResourceList(c.ID, kinds)
+	resources.emptyMessage = noResourcesMessage(inv, c, kinds[0])
 	page, err := resources.collect(ctx, inv, inv.String("after"), limit)
 	if err != nil {
 		return err
@@ -71,29 +72,12 @@ func listClusterResources(ctx context.Context, inv *invocation) (err error) {
 	})
 }
 
-// parseKindArg accepts the name of a kind, or of a collector that has only one kind.
-func parseKindArg(name string) (kind api.KubeKind, err error) {
-	var resources []string
-	for _, info := range api.KubeKinds() {
-		if string(info.Collector) == name {
-			kind, resources = info.Kind, append(resources, info.Resource)
-		}
+// newResourceList returns the list of some kinds. The empty kind stands for all.
+func newResourceList(clusterID string, kinds []api.KubeKind) resourceList {
+	kind := kinds[0]
+	if len(kinds) > 1 {
+		kind = "" // selects the columns that all kinds share
 	}
-	switch {
-	case len(resources) > 1:
-		return "", cmdline.Usagef("the %s collector has several kinds; specify one of %s",
-			name, strings.Join(resources, ", "))
-	case len(resources) == 1:
-		return kind, nil
-	}
-	if kind, err = api.ParseKubeKind(name); err != nil {
-		return "", cmdline.Usagef("%s", api.AsError(err).Detail)
-	}
-	return kind, nil
-}
-
-// newResourceList returns the list of one kind, or of all kinds if kind is empty.
-func newResourceList(clusterID string, kind api.KubeKind) resourceList {
 	keyColumns := func(kindCell, namespace, name string) []string {
 		switch {
 		case kind == "":
@@ -108,7 +92,7 @@ func newResourceList(clusterID string, kind api.KubeKind) resourceList {
 		endpoint: api.ListClusterResources,
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListClusterResourcesRequest {
 			return api.ListClusterResourcesRequest{
-				PageRequest: pageReq, Cluster: clusterID, Kind: string(kind),
+				PageRequest: pageReq, Cluster: clusterID, Kind: inv.Args().Get(1),
 				Namespace: inv.String("namespace"), Search: inv.String("search"),
 			}
 		},

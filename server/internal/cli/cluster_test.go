@@ -82,28 +82,27 @@ func TestClusterResources(t *testing.T) {
 		Pod: &api.KubePod{Node: "n1", Containers: []api.KubeContainer{{Ready: true, Restarts: 2}}},
 	}}}
 	stub(f, api.GetCluster, prodCluster(), prodCluster(), stale)
-	stub(f, api.ListClusterResources, pods, pods, api.Page[api.KubeResource]{})
+	stub(f, api.ListClusterResources, pods, pods, pods, api.Page[api.KubeResource]{})
 
 	const more = "more results available; raise --limit or continue with --after x\n"
 	code, out, errOut := f.run("cluster resources prod po -n shop --search we --limit 1")
 	checkOutput(t, "pods", code, out, errOut, 0, lines(
 		"NAMESPACE  NAME  STATUS   READY  RESTARTS  NODE  IP  AGE",
 		"shop       web   Running  1/1    2         n1    -   1h"), more)
-	checkContains(t, f.lastRequest(), "/clusters/c1/resources?kind=Pod&limit=1&namespace=shop&q=we")
+	checkContains(t, f.lastRequest(), "/clusters/c1/resources?kind=po&limit=1&namespace=shop&q=we")
 	code, out, errOut = f.run("cluster resources prod --limit 1")
 	checkOutput(t, "all kinds", code, out, errOut, 0, lines(
 		"KIND  NAMESPACE  NAME  STATUS   READY  AGE",
 		"Pod   shop       web   Running  1/1    1h"), more)
+	_, out, _ = f.run("cluster resources prod workloads --limit 1")
+	checkContains(t, out, "KIND  NAMESPACE  NAME")
+	checkContains(t, f.lastRequest(), "kind=workloads")
 	code, out, errOut = f.run("cluster resources prod pods")
 	checkOutput(t, "paused", code, out, errOut, 0, "", lines(
 		"the pods collector is paused; to change this, run: beckon cluster update prod --resume pods",
 		"warning: the inventory may be out of date"))
 	_, out, _ = f.run("cluster resources prod pods -o json")
 	checkContains(t, out, `"items": []`, `"state": "stale"`)
-	f.run("cluster resources prod volumeclaims -A")
-	checkContains(t, f.lastRequest(), "kind=PersistentVolumeClaim")
-	_, _, errOut = f.run("cluster resources prod workloads")
-	checkContains(t, errOut, "specify one of deployments, statefulsets, daemonsets, jobs, cronjobs")
 	_, _, errOut = f.run("cluster resources prod pods -A -n shop")
 	checkContains(t, errOut, "at most one of")
 	code, _, errOut = f.run("cluster resources prod secrets")

@@ -27,11 +27,9 @@ func List(
 	}
 	kinds := slices.Sorted(maps.Keys(visible.counts))
 	if req.Kind != "" {
-		kind, err := api.ParseKubeKind(req.Kind)
-		if err != nil {
+		if kinds, err = api.ParseKubeKinds(req.Kind); err != nil {
 			return page, err
 		}
-		kinds = []api.KubeKind{kind}
 	}
 	escape := strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`)
 	pattern := "%" + escape.Replace(strings.ToLower(req.Search)) + "%"

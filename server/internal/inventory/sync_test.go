@@ -145,6 +145,17 @@ func TestUnusualResourcesAreSanitized(t *testing.T) {
 	})
 }
 
+func TestListKindsOfCollector(t *testing.T) {
+	eachDB(t, func(t *testing.T, f fixture) {
+		want := []string{"CronJob/a/report", "Deployment/a/web", "StatefulSet/a/db"}
+		f.SyncInventory(t, resources(append([]string{"Pod/a/web"}, want...)...)...)
+		req := api.ListClusterResourcesRequest{Kind: "workloads", PageRequest: api.PageRequest{Limit: 1}}
+		if got := keysOf(f.list(req)); !slices.Equal(got, want) {
+			t.Errorf("List(workloads) = %v, want %v", got, want)
+		}
+	})
+}
+
 func TestListFiltersAndOrder(t *testing.T) {
 	eachDB(t, func(t *testing.T, f fixture) {
 		// A linguistic collation would ignore the punctuation.
