@@ -8,8 +8,10 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
+	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
 	"github.com/beckon-fleet/beckon/server/internal/audit"
 	"github.com/beckon-fleet/beckon/server/internal/backup"
@@ -43,7 +45,11 @@ type CheckResult struct {
 }
 
 func failed(component string, err error) CheckResult {
-	return CheckResult{component, CheckFailure, err.Error()}
+	detail := err.Error()
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		detail = strings.Replace(detail, e.Error(), e.Detail, 1) // omit the error code
+	}
+	return CheckResult{component, CheckFailure, detail}
 }
 
 // Check verifies the integrity of the server's stored data. It is read-only,

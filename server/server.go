@@ -7,7 +7,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -236,9 +235,8 @@ func openShared(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 		return nil, cfg, errors.Join(err,
 			api.Errorf(api.Conflict, "a restore of %s was interrupted; start the server to complete it", cfg.DataDir))
 	}
-	if exists, err := hasData(ctx, cfg); err != nil || !exists {
-		return nil, cfg, cmp.Or[error](err, api.Errorf(api.NotFound,
-			"no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir))
+	if err := checkHasData(ctx, cfg); err != nil {
+		return nil, cfg, err
 	}
 	if err := store.CheckExists(cfg.Database); err != nil {
 		return nil, cfg, err
@@ -250,12 +248,20 @@ func openShared(ctx context.Context, cfg Config) (*store.Store, Config, error) {
 	return st, cfg, err
 }
 
-// hasData reports whether a server has been started with cfg. The data directory of a
-// server on PostgreSQL may be empty.
-func hasData(ctx context.Context, cfg Config) (bool, error) {
+// checkHasData returns [api.NotFound] unless a server has been started with cfg. The
+// data directory of a server on PostgreSQL may be empty.
+func checkHasData(ctx context.Context, cfg Config) error {
 	if strings.HasPrefix(cfg.Database, "sqlite:") {
-		return pki.Initialized(cfg.DataDir) || store.CheckExists(cfg.Database) == nil, nil
+		if pki.Initialized(cfg.DataDir) || store.CheckExists(cfg.Database) == nil {
+			return nil
+		}
+		return api.Errorf(api.NotFound,
+			"no server data in %s; create it with `beckon server --data %s`", cfg.DataDir, cfg.DataDir)
 	}
 	tables, err := store.PostgresTables(ctx, cfg.Database)
-	return len(tables) > 0, err
+	if err == nil && len(tables) == 0 {
+		return api.Errorf(api.NotFound,
+			"the PostgreSQL database is empty; check BECKON_DATABASE, or start the server to initialize it")
+	}
+	return err
 }

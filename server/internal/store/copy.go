@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/schema"
+
+	"github.com/beckon-fleet/beckon/api"
 )
 
 // rowsPerInsert is the number of rows in one INSERT statement. Both databases
@@ -81,7 +83,8 @@ func archiveTables(tx *Tx, archiveSchema string) error {
 }
 
 // PostgresTables lists the tables in the PostgreSQL database at url, regardless
-// of its schema version.
+// of its schema version. It is the first contact of maintenance commands with the
+// database, so an error gives the cause that is withheld from API clients.
 func PostgresTables(ctx context.Context, url string) (names []string, err error) {
 	s, err := connect(url, time.Now)
 	if err != nil {
@@ -91,6 +94,9 @@ func PostgresTables(ctx context.Context, url string) (names []string, err error)
 		names, err = postgresTables(tx)
 		return err
 	})
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Unwrap() != nil {
+		err = e.Unwrap()
+	}
 	if err = errors.Join(err, s.Close()); err != nil {
 		return nil, fmt.Errorf("list tables in %s: %w", s.dialect, err)
 	}
