@@ -2,6 +2,7 @@
 package main
 
 import (
+	"log/slog"
 	"os"
 
 	"github.com/beckon-fleet/beckon/internal/cmdline"
@@ -9,5 +10,7 @@ import (
 )
 
 func main() {
+	// Some packages use the default logger, which must have the format of the server's.
+	slog.SetDefault(slog.New(slog.NewTextHandler(os.Stderr, nil)))
 	os.Exit(cmdline.Run(cli.NewApp(), os.Args, os.Stdout, os.Stderr))
 }
