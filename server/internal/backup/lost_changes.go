@@ -2,12 +2,14 @@ package backup
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +29,9 @@ type LostChanges struct {
 	// Until an operator repeats them, revoked nodes, tokens and keys are valid again,
 	// and removed labels grant secrets and SSH access again.
 	AccessChanges []api.AuditEntry `json:"access_changes"`
+	// NodeNames has the names of the restored machines and clusters that AccessChanges
+	// mentions, by ID. It omits revoked nodes, whose names may have been reused.
+	NodeNames map[string]string `json:"node_names,omitempty"`
 	// OtherChanges counts the remaining changes, such as deploys and commands.
 	OtherChanges int `json:"other_changes"`
 	// IncompleteReason, if set, explains why there may be more changes.
@@ -109,6 +114,27 @@ func (t Target) findLostChanges(ctx context.Context, m Manifest, existing, table
 	}
 	return l
 }
+
+// findNodeNames sets l.NodeNames from the restored database.
+func (l *LostChanges) findNodeNames(tx *store.Tx) error {
+	var mentions strings.Builder
+	for _, e := range l.AccessChanges {
+		fmt.Fprintln(&mentions, e.ActorID, e.Target, e.Summary)
+	}
+	l.NodeNames = map[string]string{}
+	for _, id := range nodeIDPattern.FindAllString(mentions.String(), -1) {
+		var name string
+		err := tx.QueryRow(`SELECT name FROM nodes WHERE id = $1 AND status NOT IN ('revoked', 'left')`, id).Scan(&name)
+		if err == nil {
+			l.NodeNames[id] = name
+		} else if !errors.Is(err, sql.ErrNoRows) {
+			return fmt.Errorf("read node name: %w", err)
+		}
+	}
+	return nil
+}
+
+var nodeIDPattern = regexp.MustCompile(`\bnode_[0-9a-f-]{36}\b`)
 
 // checkpoints returns the checkpoint that any continuation of the backup's
 // audit log must contain.

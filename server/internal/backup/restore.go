@@ -105,7 +105,7 @@ func (t Target) Restore(
 	if res.Keys == KeysRetained { // the rotation is still in effect
 		res.AccessChanges = slices.DeleteFunc(res.AccessChanges, isCARotation)
 	}
-	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest, newerKeys); err != nil {
+	if res.Timeline, err = t.prepare(ctx, stagingDir, res.Manifest, newerKeys, &res.LostChanges); err != nil {
 		return res, err
 	}
 	if res.MissingAgentBinaries, err = t.restoreStorage(ctx, stagingDir, replace); err != nil {
@@ -138,9 +138,10 @@ func (t Target) existingData(ctx context.Context) (existing, tables []string, er
 // restore in it and pauses automatic changes. It returns the restore's unique
 // ID, called its timeline.
 //
-// If newerKeys is not nil, it replaces the backup's CA and signing keys.
+// If newerKeys is not nil, it replaces the backup's CA and signing keys. It also
+// sets lost.NodeNames.
 func (t Target) prepare(
-	ctx context.Context, stagingDir string, m Manifest, newerKeys *pki.Keys,
+	ctx context.Context, stagingDir string, m Manifest, newerKeys *pki.Keys, lost *LostChanges,
 ) (timeline string, err error) {
 	path := filepath.Join(stagingDir, DatabaseFile)
 	contents, err := store.Inspect(ctx, path)
@@ -160,6 +161,9 @@ func (t Target) prepare(
 	}
 	log := audit.New(st, authority, filepath.Join(stagingDir, audit.CheckpointFile), slog.Default())
 	err = st.Mutate(log.WithAction(ctx, audit.Action{Operation: "beckon restore"}), func(tx *store.Tx) error {
+		if err := lost.findNodeNames(tx); err != nil {
+			return err
+		}
 		for _, id := range m.DeletedUploads {
 			if err := file.DeleteRecord(tx, id); err != nil {
 				return err

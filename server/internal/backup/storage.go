@@ -126,7 +126,7 @@ func (s *Storage) Verify(ctx context.Context, b api.Backup, passphrase string) e
 	if digest := hex.EncodeToString(sum.Sum(nil)); b.SHA256 != "" && digest != b.SHA256 {
 		return api.Errorf(api.Invalid, "the backup has sha256 %s instead of %s", digest, b.SHA256)
 	}
-	_, err = Target{Clock: s.source.Clock}.prepare(store.WithoutHooks(ctx), dir, m, nil)
+	_, err = Target{Clock: s.source.Clock}.prepare(store.WithoutHooks(ctx), dir, m, nil, new(LostChanges))
 	return err
 }
 

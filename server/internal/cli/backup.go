@@ -258,7 +258,7 @@ func (inv *invocation) printLostChanges(lost backup.LostChanges) error {
 			"Review nodes, tokens, access grants and secrets, or supply an audit export with --audit.",
 			lost.IncompleteReason)
 	}
-	err := inv.printAccessChanges(lost.AccessChanges)
+	err := inv.printAccessChanges(lost.AccessChanges, lost.NodeNames)
 	if lost.OtherChanges > 0 {
 		inv.infof("The restore undid %s unrelated to access control (apps, deployments, commands). "+
 			"To find untracked instances, run: beckon orphan list", pluralize(lost.OtherChanges, "change"))
@@ -266,11 +266,16 @@ func (inv *invocation) printLostChanges(lost backup.LostChanges) error {
 	return err
 }
 
-func (inv *invocation) printAccessChanges(changes []api.AuditEntry) error {
+func (inv *invocation) printAccessChanges(changes []api.AuditEntry, nodeNames map[string]string) error {
 	if len(changes) == 0 {
 		return nil
 	}
 	fmt.Fprint(inv.out, "\nThese changes were made after the backup and must be reapplied:\n\n")
+	var pairs []string
+	for id, name := range nodeNames {
+		pairs = append(pairs, id, name)
+	}
+	withNames := strings.NewReplacer(pairs...).Replace
 	var rows [][]string
 	for _, e := range changes {
 		operation := e.Operation
@@ -280,7 +285,8 @@ func (inv *invocation) printAccessChanges(changes []api.AuditEntry) error {
 			}
 		}
 		rows = append(rows, []string{
-			e.At.Format("2006-01-02 15:04:05"), cmp.Or(e.Actor, e.ActorID), operation, e.Summary,
+			e.At.Format("2006-01-02 15:04:05"), withNames(cmp.Or(e.Actor, e.ActorID)),
+			withNames(operation), withNames(e.Summary),
 		})
 	}
 	return inv.printTable("TIME (UTC) | ACTOR | OPERATION | SUMMARY", rows)
