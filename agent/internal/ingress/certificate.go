@@ -41,16 +41,7 @@ func (c *certMonitor) check(
 	if c.stale.Swap(false) || time.Since(c.checkedAt) > recheckInterval {
 		c.presented, c.checkedAt = map[string]*x509.Certificate{}, time.Now()
 	}
-	c.log.Read(func(e caddy.TLSEntry) {
-		if e.Error != "" {
-			c.errors[e.Host] = api.Truncate(e.Error, api.MaxRouteMessage)
-		} else if strings.HasSuffix(e.Message, "successfully") {
-			delete(c.errors, e.Host)
-			if c.presented[e.Host] != nil { // a renewal, which Caddy is about to load
-				c.stale.Store(true)
-			}
-		}
-	})
+	c.log.Read(c.record)
 	maps.DeleteFunc(c.errors, func(host, _ string) bool {
 		return hosts[host].TLS != api.TLSACME && hosts[host].TLS != api.TLSInternal
 	})
@@ -70,6 +61,21 @@ func (c *certMonitor) check(
 		all = append(all, certificateStatus(host, c.presented[host], c.errors[host], time.Now()))
 	}
 	return all
+}
+
+// record updates a host's last error from an entry of Caddy's log.
+func (c *certMonitor) record(e caddy.TLSEntry) {
+	switch {
+	case strings.Contains(e.Error, context.Canceled.Error()):
+		// A reload interrupted the attempt, and Caddy starts another.
+	case e.Error != "":
+		c.errors[e.Host] = api.Truncate(e.Error, api.MaxRouteMessage)
+	case strings.HasSuffix(e.Message, "successfully"):
+		delete(c.errors, e.Host)
+		if c.presented[e.Host] != nil { // a renewal, which Caddy is about to load
+			c.stale.Store(true)
+		}
+	}
 }
 
 // fetchCertificate returns the certificate that is served for a host, or nil.
