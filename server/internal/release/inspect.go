@@ -11,8 +11,12 @@ import (
 	"github.com/beckon-fleet/beckon/internal/version"
 )
 
-// serverPackages is the prefix of the main packages that are not the agent.
-const serverPackages = "github.com/beckon-fleet/beckon/server/"
+// isOtherBinary reports whether a main package belongs to Beckon but is not the agent
+// for machines. All binaries of a release have the same version stamp.
+func isOtherBinary(mainPackage string) bool {
+	dir, ok := strings.CutPrefix(mainPackage, "github.com/beckon-fleet/beckon/")
+	return ok && (strings.HasPrefix(dir, "server/") || dir == "agent/cmd/beckon-kube-agent")
+}
 
 type elfTarget struct {
 	machine elf.Machine
@@ -49,7 +53,7 @@ func inspect(r io.ReaderAt, size int64) (arch, stamped string, err error) {
 	if arch, err = checkExecutable(f, uint64(size)); err != nil {
 		return "", "", err
 	}
-	if info, err := buildinfo.Read(r); err == nil && strings.HasPrefix(info.Path, serverPackages) {
+	if info, err := buildinfo.Read(r); err == nil && isOtherBinary(info.Path) {
 		return "", "", api.Errorf(api.Invalid, "the file is %s, not beckon-agent",
 			info.Path[strings.LastIndex(info.Path, "/")+1:])
 	}

@@ -45,6 +45,19 @@ func TestInspectRejectsInvalidBinaries(t *testing.T) {
 	}
 }
 
+func TestOnlyTheMachineAgentIsAccepted(t *testing.T) {
+	for path, want := range map[string]bool{
+		"github.com/beckon-fleet/beckon/server/cmd/beckon":           true,
+		"github.com/beckon-fleet/beckon/agent/cmd/beckon-kube-agent": true,
+		"github.com/beckon-fleet/beckon/agent/cmd/beckon-agent":      false,
+		"example.com/server/agent":                                   false,
+	} {
+		if got := isOtherBinary(path); got != want {
+			t.Errorf("isOtherBinary(%q) = %v, want %v", path, got, want)
+		}
+	}
+}
+
 func FuzzInspect(f *testing.F) {
 	f.Add(releasetest.Binary("1.0.0", "arm64"))
 	f.Fuzz(func(t *testing.T, data []byte) {
