@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -110,9 +111,14 @@ func execute(ctx context.Context, app cli.App, line commandLine) error {
 	return err
 }
 
+var missingFlagsPattern = regexp.MustCompile(`^Required (flags?) "(.+)" not set$`)
+
 // describeParseError replaces package flag's bare "parse error" with the kind
-// of value that was expected.
+// of value that was expected, and words a missing flag like a missing argument.
 func describeParseError(err error, flags []cli.Flag) error {
+	if m := missingFlagsPattern.FindStringSubmatch(err.Error()); m != nil {
+		return fmt.Errorf("missing %s --%s", m[1], strings.ReplaceAll(m[2], ", ", ", --"))
+	}
 	for _, f := range flags {
 		name := f.Names()[0]
 		prefix, ok := strings.CutSuffix(err.Error(), " -"+name+": parse error")

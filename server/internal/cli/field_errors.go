@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"regexp"
+	"strings"
+
+	"github.com/beckon-fleet/beckon/api"
+)
+
+// flagsByField lists the request fields whose flag is not named after them.
+var flagsByField = map[string]string{
+	"allowed_apps":    "allow",
+	"gateway_labels":  "mesh-gateway-label",
+	"http_address":    "ingress-http",
+	"https_address":   "ingress-https",
+	"listen_port":     "mesh-port",
+	"options":         "option",
+	"servers":         "fallback-url",
+	"trusted_proxies": "ingress-trusted-proxy",
+}
+
+var fieldErrorPattern = regexp.MustCompile(`^([a-z_]+)(: | must )`)
+
+// nameFlagInError rewrites a validation error such as "acme_email: must be ..." to name
+// the flag that set the field. JSON output keeps the server's text.
+func (inv *invocation) nameFlagInError(err error) {
+	e, ok := errors.AsType[*api.Error](err)
+	if !ok || e.Code != api.Invalid || inv.json {
+		return
+	}
+	m := fieldErrorPattern.FindStringSubmatch(e.Detail)
+	if m == nil {
+		return
+	}
+	field := m[1]
+	name := cmp.Or(flagsByField[field], strings.ReplaceAll(field, "_", "-"))
+	for _, flag := range []string{name, "ingress-" + name, "mesh-" + name} {
+		if inv.IsSet(flag) {
+			e.Detail = "--" + flag + e.Detail[len(field):]
+			return
+		}
+	}
+}
