@@ -190,7 +190,7 @@ func (m *Manager) download(ctx context.Context, v versions.Version, binary api.A
 	m.prune(r)
 	m.cfg.Log.Info("downloading another agent version", "version", v.Version, "attempt", a.Count)
 	m.reportProgress(ctx, v, api.UpgradeDownloading,
-		fmt.Sprintf("%d of %d bytes downloaded", file.PartialSize(path), binary.SizeBytes))
+		fmt.Sprintf("%d of %d MiB", file.PartialSize(path)>>20, binary.SizeBytes>>20))
 
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()

@@ -107,7 +107,7 @@ func (s Schedule) Describe(tx *store.Tx) (api.BackupSchedule, error) {
 	case s.Subject.Type == api.SubjectDatabase:
 		summary.Error = "the database was lost with its node"
 	default:
-		summary.Error = "its node was removed; remove the schedule and set it again"
+		summary.Error = "its node was revoked or removed; remove the schedule and set it again"
 	}
 	overdue, err := s.Overdue(summary, tx.Now)
 	return api.BackupSchedule{

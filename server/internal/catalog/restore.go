@@ -98,7 +98,7 @@ func (s *Service) RestoreVolume(ctx context.Context, req api.RestoreVolumeReques
 		}
 		if req.Node == "" && !r.NodeActive {
 			return op, api.Errorf(api.NodeInactive,
-				"node %s, which took the backup, was removed; choose another one with --node", r.Subject.Node)
+				"node %s, which took the backup, was revoked or removed; choose another one with --node", r.Subject.Node)
 		}
 		n, err := node.FindMachine(tx, cmp.Or(req.Node, r.Subject.NodeID))
 		if err != nil {

@@ -158,7 +158,11 @@ func abandonCommand(ctx context.Context, inv *invocation) error {
 }
 
 func (inv *invocation) printCommandState(c api.CommandStatus) error {
-	return inv.printf("command %s (%s on %s) is %s", c.ID, c.Kind, commandNode(c), commandState(c))
+	verb := "is"
+	if c.State == api.Succeeded || c.State == api.Failed {
+		verb = "has"
+	}
+	return inv.printf("command %s (%s on %s) %s %s", c.ID, c.Kind, commandNode(c), verb, commandState(c))
 }
 
 func sendCommand(ctx context.Context, inv *invocation) error {

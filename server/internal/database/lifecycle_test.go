@@ -51,7 +51,7 @@ func TestCreateNamesMissingRequirements(t *testing.T) {
 			"db-1: cordoned",
 			"stale: has no current health report",
 			"old: the agent does not support managed-databases",
-			"open: does not offer the feature tenant-isolation (nft is missing)",
+			"open: does not offer managed databases (nft is missing)",
 		} {
 			res.wantError(t, api.NoEligibleNode, reason)
 		}

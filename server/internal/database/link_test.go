@@ -52,7 +52,7 @@ func TestInvalidLinks(t *testing.T) {
 		}).wantError(t, api.Invalid, "x-beckon.databases: cannot be combined with network_mode")
 
 		f.Heartbeat(t, api.HeartbeatRequest{Health: &api.Health{IsolationError: "rules are missing"}})
-		f.deploy("shop", linkedApp("orders")).wantError(t, api.NoEligibleNode, "managed-databases (rules are missing)")
+		f.deploy("shop", linkedApp("orders")).wantError(t, api.NoEligibleNode, "managed databases (rules are missing)")
 		f.OfferDatabases(t)
 		f.Exec(t, `UPDATE databases SET awaiting_restore = TRUE`)
 		f.deploy("shop", linkedApp("orders")).wantError(t, api.InvalidState, "until its backup is restored")

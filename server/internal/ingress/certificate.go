@@ -84,7 +84,7 @@ func CheckCertificates(tx *store.Tx, routes []api.AppRoute) (warnings []string, 
 		}
 		if len(found) == 0 {
 			return nil, api.Errorf(api.Invalid,
-				"certificate %s for %s does not exist; upload it first", name, byName[name][0].Host)
+				"certificate %s for %s does not exist; upload it with `beckon certificate put`", name, byName[name][0].Host)
 		}
 		if err := checkCoversHosts(found[0], byName[name]); err != nil {
 			return nil, err

@@ -151,11 +151,10 @@ func (f *filter) checkHealth(n *Node) string {
 		return ""
 	}
 	if missing := api.MissingCapabilities(f.Features, h.Features); len(missing) > 0 {
-		reason := "does not offer the feature " + strings.Join(missing, ", ")
 		if h.IsolationError != "" && slices.Contains(f.Features, api.FeatureManagedDatabases) {
-			return reason + " (" + api.Truncate(h.IsolationError, maxQuotedBytes) + ")"
+			return "does not offer managed databases (" + api.Truncate(h.IsolationError, maxQuotedBytes) + ")"
 		}
-		return reason + "; enable it or upgrade the agent"
+		return "does not offer the feature " + strings.Join(missing, ", ") + "; enable it or upgrade the agent"
 	}
 	// Skip this check if the operator selected the node by name. No other node can
 	// take the app, and the runtime may have recovered since the health report, so
