@@ -132,9 +132,10 @@ type PostBuildLogRequest struct {
 func (r PostBuildLogRequest) Validate() (err error) {
 	v := validator{err: &err}
 	v.check(r.Offset >= 0, "offset", "must not be negative")
-	v.check(len(r.Lines) <= MaxLines, "lines", "at most %d are allowed", MaxLines)
+	v.check(len(r.Lines) <= MaxLogLines, "lines", "at most %d are allowed", MaxLogLines)
 	for _, line := range r.Lines {
-		v.check(len(line) <= MaxLine, "lines", "a line is longer than %d bytes and must be truncated", MaxLine)
+		v.check(len(line) <= MaxLogLineBytes, "lines",
+			"a line is longer than %d bytes and must be truncated", MaxLogLineBytes)
 	}
 	v.oneOf("strategy", string(r.Strategy), "dockerfile", "static", "buildpacks")
 	return err

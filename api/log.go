@@ -101,8 +101,8 @@ func (r PostLogRequest) Validate() error {
 	switch {
 	case r.Seq < 1:
 		return Errorf(Invalid, "seq must be at least 1")
-	case len(r.Lines) > MaxLines:
-		return Errorf(Invalid, "lines has %d items (maximum: %d)", len(r.Lines), MaxLines)
+	case len(r.Lines) > MaxLogLines:
+		return Errorf(Invalid, "lines has %d items (maximum: %d)", len(r.Lines), MaxLogLines)
 	case r.InstanceID != "" && !isKey(r.InstanceID, 255), r.InstanceID == "" && len(r.Lines) > 0:
 		return Errorf(Invalid,
 			"instance_id is required with lines and must be 1 to 255 letters, digits, -, _ or .")
@@ -114,25 +114,25 @@ func (r PostLogRequest) Validate() error {
 		return Errorf(Invalid, "note is longer than %d bytes", MaxMessage)
 	}
 	for _, l := range r.Lines {
-		if len(l.Line) > MaxLine {
-			return Errorf(Invalid, "lines: a line is longer than %d bytes and must be truncated", MaxLine)
+		if len(l.Line) > MaxLogLineBytes {
+			return Errorf(Invalid, "lines: a line is longer than %d bytes and must be truncated", MaxLogLineBytes)
 		}
 	}
 	return nil
 }
 
 // SanitizeLogLine strips the line terminator from raw, replaces invalid UTF-8
-// and truncates the result to [MaxLine] bytes, marking truncation with an
+// and truncates the result to [MaxLogLineBytes] bytes, marking truncation with an
 // ellipsis.
 func SanitizeLogLine(raw []byte) string {
 	const ellipsis = "…"
 	raw = bytes.TrimSuffix(bytes.TrimSuffix(raw, []byte("\n")), []byte("\r"))
-	truncated := len(raw) > MaxLine
-	line := strings.ToValidUTF8(string(raw[:min(len(raw), MaxLine+utf8.UTFMax)]), "\uFFFD")
-	if !truncated && len(line) <= MaxLine {
+	truncated := len(raw) > MaxLogLineBytes
+	line := strings.ToValidUTF8(string(raw[:min(len(raw), MaxLogLineBytes+utf8.UTFMax)]), "\uFFFD")
+	if !truncated && len(line) <= MaxLogLineBytes {
 		return line
 	}
-	end := MaxLine - len(ellipsis)
+	end := MaxLogLineBytes - len(ellipsis)
 	if len(line) <= end {
 		return line + ellipsis
 	}

@@ -13,23 +13,23 @@ import (
 
 func TestSanitizeLogLine(t *testing.T) {
 	const ellipsis = "…"
-	long := strings.Repeat("x", api.MaxLine+1)
+	long := strings.Repeat("x", api.MaxLogLineBytes+1)
 	for in, want := range map[string]string{
 		"plain\n":                         "plain",
 		"from Windows\r\n":                "from Windows",
 		"no newline":                      "no newline",
 		"\n":                              "",
 		"\xff\xfe nul \x00":               "\uFFFD nul \x00",
-		long[:api.MaxLine] + "\n":         long[:api.MaxLine],
-		long:                              long[:api.MaxLine-len(ellipsis)] + ellipsis,
-		strings.Repeat("é", api.MaxLine):  strings.Repeat("é", (api.MaxLine-len(ellipsis))/2) + ellipsis,
-		strings.Repeat("\xff", 5000):      "\uFFFD" + ellipsis,
-		strings.Repeat("\xffa", 2000):     strings.Repeat("\uFFFDa", 499) + ellipsis,
-		long[:api.MaxLine-1] + "\xc3\xa9": long[:api.MaxLine-len(ellipsis)] + ellipsis,
-		long[:api.MaxLine-1] + "\xe2\x82": long[:api.MaxLine-len(ellipsis)] + ellipsis,
-		"\x1b[31mred\x1b[0m and \u202e":   "\x1b[31mred\x1b[0m and \u202e",
+		long[:api.MaxLogLineBytes] + "\n": long[:api.MaxLogLineBytes],
+		long:                              long[:api.MaxLogLineBytes-len(ellipsis)] + ellipsis,
+		strings.Repeat("é", api.MaxLogLineBytes):  strings.Repeat("é", (api.MaxLogLineBytes-len(ellipsis))/2) + ellipsis,
+		strings.Repeat("\xff", 5000):              "\uFFFD" + ellipsis,
+		strings.Repeat("\xffa", 2000):             strings.Repeat("\uFFFDa", 499) + ellipsis,
+		long[:api.MaxLogLineBytes-1] + "\xc3\xa9": long[:api.MaxLogLineBytes-len(ellipsis)] + ellipsis,
+		long[:api.MaxLogLineBytes-1] + "\xe2\x82": long[:api.MaxLogLineBytes-len(ellipsis)] + ellipsis,
+		"\x1b[31mred\x1b[0m and \u202e":           "\x1b[31mred\x1b[0m and \u202e",
 	} {
-		if got := api.SanitizeLogLine([]byte(in)); got != want || len(got) > api.MaxLine || !utf8.ValidString(got) {
+		if got := api.SanitizeLogLine([]byte(in)); got != want || len(got) > api.MaxLogLineBytes || !utf8.ValidString(got) {
 			t.Errorf("SanitizeLogLine(%.20q, %d bytes) = %.20q (%d bytes), want %.20q (%d bytes)",
 				in, len(in), got, len(got), want, len(want))
 		}
@@ -40,8 +40,8 @@ func FuzzSanitizeLogLine(f *testing.F) {
 	f.Add([]byte("plain\n"))
 	f.Add(bytes.Repeat([]byte("\xffé"), 1000))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		if got := api.SanitizeLogLine(raw); len(got) > api.MaxLine || !utf8.ValidString(got) {
-			t.Errorf("SanitizeLogLine() returned %d bytes (%q), want valid UTF-8 within MaxLine", len(got), got)
+		if got := api.SanitizeLogLine(raw); len(got) > api.MaxLogLineBytes || !utf8.ValidString(got) {
+			t.Errorf("SanitizeLogLine() returned %d bytes (%q), want valid UTF-8 within MaxLogLineBytes", len(got), got)
 		}
 	})
 }
@@ -93,7 +93,7 @@ func TestPostLogRequest(t *testing.T) {
 	for field, req := range map[string]api.PostLogRequest{
 		"seq":         {},
 		"instance_id": {Seq: 1, Lines: []api.LogLine{line}},
-		"lines":       {Seq: 1, InstanceID: "inst_1", Lines: make([]api.LogLine, api.MaxLines+1)},
+		"lines":       {Seq: 1, InstanceID: "inst_1", Lines: make([]api.LogLine, api.MaxLogLines+1)},
 	} {
 		if err := req.Validate(); !errors.Is(err, api.Invalid) || !strings.Contains(err.Error(), field) {
 			t.Errorf("Validate() = %v, want an Invalid error naming %s", err, field)

@@ -14,8 +14,8 @@ import (
 //	1  2026-11-30  initial version
 const Protocol = 1
 
-// Supported is the range of protocol versions that the server accepts.
-var Supported = ProtocolRange{Min: 1, Max: Protocol}
+// SupportedProtocols is the range of protocol versions that the server accepts.
+var SupportedProtocols = ProtocolRange{Min: 1, Max: Protocol}
 
 // ProtocolRange is an inclusive range of protocol versions.
 type ProtocolRange struct{ Min, Max int }
@@ -49,9 +49,9 @@ const (
 	MaxOutput           = 64 << 10  // bytes of output per command result
 	MaxMessage          = 4 << 10   // bytes per error or status message
 	MaxPage             = 200       // items per page
-	MaxFile             = 1 << 30   // bytes per uploaded file
-	MaxLines            = 500       // log lines per batch
-	MaxLine             = 2000      // bytes per log line
+	MaxFileBytes        = 1 << 30   // bytes per uploaded file
+	MaxLogLines         = 500       // log lines per batch
+	MaxLogLineBytes     = 2000      // bytes per log line
 	MaxSecretValueBytes = 64 << 10  // per value in a secret set
 	MaxSecretSetsBytes  = 750 << 10 // JSON size of all sets of a node or app; fits one response
 	MaxSecretReads      = 500       // secret read records per request

@@ -105,7 +105,7 @@ type Config struct {
 	RetentionRows int
 
 	Version   string            // reported in status, metrics and backups
-	Protocol  api.ProtocolRange // default: api.Supported
+	Protocol  api.ProtocolRange // default: api.SupportedProtocols
 	Intervals Intervals
 	Clock     func() time.Time // source of all timestamps; default: time.Now
 	Log       *slog.Logger     // default: slog.Default()
@@ -155,7 +155,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.Version = cmp.Or(c.Version, "0.0.0-dev")
 	c.RetentionDays, c.RetentionRows = cmp.Or(c.RetentionDays, 90), cmp.Or(c.RetentionRows, 1_000_000)
 	c.RetentionDays = min(c.RetentionDays, maxRetentionDays)
-	c.Protocol = cmp.Or(c.Protocol, api.Supported)
+	c.Protocol = cmp.Or(c.Protocol, api.SupportedProtocols)
 	c.Intervals.Flush = cmp.Or(c.Intervals.Flush, defaultIntervals.Flush)
 	c.Intervals.Sweep = cmp.Or(c.Intervals.Sweep, defaultIntervals.Sweep)
 	c.Intervals.StreamMaxAge = cmp.Or(c.Intervals.StreamMaxAge, defaultIntervals.StreamMaxAge)

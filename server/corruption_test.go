@@ -171,9 +171,9 @@ func TestMissingDatabaseOrKeysAreNotRecreated(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantStartError(t, "no database", dir, database, "BECKON_DATABASE; otherwise restore the file from a backup")
-	_, err := MintToken(t.Context(), Config{DataDir: dir})
+	_, err := CreateAdminToken(t.Context(), Config{DataDir: dir})
 	if err == nil || !strings.Contains(err.Error(), "is missing") {
-		t.Errorf("MintToken() = %v, want a missing database error", err)
+		t.Errorf("CreateAdminToken() = %v, want a missing database error", err)
 	}
 
 	dir = durabletest.Copy(t, intact)

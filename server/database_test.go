@@ -68,8 +68,8 @@ func TestSecondServerOnSameDatabaseIsRejected(t *testing.T) {
 		}
 		// Maintenance commands do not need the lock.
 		createBackup(t, first.cfg, "")
-		if _, err := MintToken(t.Context(), first.cfg); err != nil {
-			t.Errorf("MintToken() = %v, want nil", err)
+		if _, err := CreateAdminToken(t.Context(), first.cfg); err != nil {
+			t.Errorf("CreateAdminToken() = %v, want nil", err)
 		}
 	})
 }
@@ -129,9 +129,9 @@ func wantLegacyRejected(t *testing.T, cfg Config) {
 	}
 	before := durabletest.Files(t, cfg.DataDir)
 	_, newErr := New(t.Context(), cfg)
-	_, tokenErr := MintToken(t.Context(), cfg)
+	_, tokenErr := CreateAdminToken(t.Context(), cfg)
 	_, backupErr := Backup(t.Context(), cfg, io.Discard, "")
-	for name, err := range map[string]error{"New": newErr, "MintToken": tokenErr, "Backup": backupErr} {
+	for name, err := range map[string]error{"New": newErr, "CreateAdminToken": tokenErr, "Backup": backupErr} {
 		if !errors.Is(err, store.ErrLegacySchema) {
 			t.Errorf("%s() = %v, want ErrLegacySchema", name, err)
 		}

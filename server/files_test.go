@@ -90,7 +90,7 @@ func TestUploadBodyFraming(t *testing.T) {
 		}
 		return string(resp)
 	}
-	got := rawUpload(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFile+1), "")
+	got := rawUpload(fmt.Sprintf("Content-Length: %d\r\nExpect: 100-continue", api.MaxFileBytes+1), "")
 	if !strings.HasPrefix(got, "HTTP/1.1 413 ") || !strings.Contains(got, "too_large") {
 		t.Errorf("oversized upload: got %s, want 413", got)
 	}

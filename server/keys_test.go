@@ -202,7 +202,7 @@ func TestRestoreWithSeveralServers(t *testing.T) {
 	}
 	fresh := cfgB
 	fresh.DataDir = t.TempDir()
-	token, err := MintToken(t.Context(), fresh)
+	token, err := CreateAdminToken(t.Context(), fresh)
 	if err != nil {
 		t.Fatal(err)
 	}

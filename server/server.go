@@ -206,10 +206,10 @@ func (s *Server) FirstToken(ctx context.Context) (string, error) {
 	return s.svc.Operators.CreateFirstToken(s.svc.Audit.WithAction(ctx, audit.Action{Operation: "beckon server"}))
 }
 
-// MintToken creates an admin token directly in the database, so that anyone
+// CreateAdminToken creates an admin token directly in the database, so that anyone
 // with access to it and the secret key can recover from a lost token. The server
 // may be running.
-func MintToken(ctx context.Context, cfg Config) (string, error) {
+func CreateAdminToken(ctx context.Context, cfg Config) (string, error) {
 	st, cfg, err := openShared(ctx, cfg)
 	if err != nil {
 		return "", err

@@ -47,7 +47,7 @@ func TestBackupAndRestoreAreAtomic(t *testing.T) {
 		}
 	}
 	r.run("", "backup", backup, "--data", old.DataDir) // contains one token
-	if _, err := server.MintToken(t.Context(), old); err != nil {
+	if _, err := server.CreateAdminToken(t.Context(), old); err != nil {
 		t.Fatal(err)
 	}
 	if n := r.countTokens(old); n != 2 {

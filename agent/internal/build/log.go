@@ -116,7 +116,7 @@ func (l *taskLog) fill(req *api.PostBuildLogRequest) {
 		req.Lines = []string{fmt.Sprintf("(%d lines were dropped because they could not be sent in time)", l.dropped)}
 		l.dropped = 0
 	}
-	for size := 0; len(l.queue) > 0 && len(req.Lines) < api.MaxLines && size < maxBatchBytes; {
+	for size := 0; len(l.queue) > 0 && len(req.Lines) < api.MaxLogLines && size < maxBatchBytes; {
 		size += len(l.queue[0])
 		req.Lines = append(req.Lines, l.dequeue())
 	}

@@ -52,7 +52,7 @@ func TestLogMasksSecrets(t *testing.T) {
 			api.CommandSecrets{Registries: []api.RegistryCredential{{Password: password}}})
 		server := &logServer{t: t}
 		log := startLog(t.Context(), server, "task_1", masker, nil)
-		padding := strings.Repeat("x", api.MaxLine-6)
+		padding := strings.Repeat("x", api.MaxLogLineBytes-6)
 		for _, chunk := range []string{
 			secret[:5], secret[5:] + "\n", url.QueryEscape(secret) + "\n",
 			base64.StdEncoding.EncodeToString([]byte(password)) + "\n",

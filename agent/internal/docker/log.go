@@ -79,7 +79,7 @@ func (d *Driver) streamLogs(
 // copyTerminal copies the log of a container with a TTY, which is not framed
 // and has CRLF line endings. It discards the excess of very long lines.
 func copyTerminal(w *lineWriter, stream io.Reader) error {
-	reader := bufio.NewReaderSize(stream, 4*api.MaxLine)
+	reader := bufio.NewReaderSize(stream, 4*api.MaxLogLineBytes)
 	for continued := false; ; {
 		line, more, err := reader.ReadLine()
 		if errors.Is(err, io.EOF) {
@@ -102,7 +102,7 @@ type lineWriter struct {
 	stream    string
 	emit      func(api.LogLine) error
 	timestamp []byte
-	line      []byte // the line so far, capped at 2*api.MaxLine bytes
+	line      []byte // the line so far, capped at 2*api.MaxLogLineBytes bytes
 }
 
 // Write consumes exactly one chunk.
@@ -114,7 +114,7 @@ func (w *lineWriter) Write(chunk []byte) (int, error) {
 		}
 		w.timestamp = bytes.Clone(timestamp)
 	}
-	if room := 2*api.MaxLine - len(w.line); room > 0 {
+	if room := 2*api.MaxLogLineBytes - len(w.line); room > 0 {
 		w.line = append(w.line, text[:min(len(text), room)]...)
 	}
 	if bytes.HasSuffix(text, []byte("\n")) {

@@ -253,7 +253,7 @@ func TestHistoryIsBatched(t *testing.T) {
 	withFixture(t, func(ctx context.Context, f *fixture) {
 		for i := range 1200 {
 			f.lines = append(f.lines, api.LogLine{
-				At: f.startedAt.Add(time.Duration(i)), Line: strings.Repeat("\x01", 1+i%api.MaxLine),
+				At: f.startedAt.Add(time.Duration(i)), Line: strings.Repeat("\x01", 1+i%api.MaxLogLineBytes),
 			})
 		}
 		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", false)})
@@ -394,7 +394,7 @@ func TestSecretsAreMasked(t *testing.T) {
 	withFixture(t, func(ctx context.Context, f *fixture) {
 		f.masker = redact.New("old-password")
 		f.SetLeases(ctx, []api.LogLease{f.lease("log_1", true)})
-		padding := strings.Repeat(".", api.MaxLine-10)
+		padding := strings.Repeat(".", api.MaxLogLineBytes-10)
 		f.write(api.SanitizeLogLine([]byte(padding + "old-password")))
 		f.expect("truncated line", padding+"***…")
 		time.Sleep(time.Second)

@@ -49,7 +49,7 @@ func (l *lease) forwardLines(
 	// Secrets can be rotated, or wiped with the app, while lines are queued, so
 	// the initial masker applies in addition to the current one.
 	initial := l.cfg.Apps.Masker(l.App)
-	lines, abort := make(chan api.LogLine, api.MaxLines), make(chan struct{})
+	lines, abort := make(chan api.LogLine, api.MaxLogLines), make(chan struct{})
 	readErr := make(chan error, 1)
 	go func() {
 		defer close(lines)
@@ -94,7 +94,7 @@ func nextBatch(lines <-chan api.LogLine, limit int64) (batch []api.LogLine, full
 	for line := range lines {
 		batch = append(batch, line)
 		size += encodedSize(line)
-		if len(batch) == api.MaxLines || size > limit {
+		if len(batch) == api.MaxLogLines || size > limit {
 			return batch, true
 		}
 		if len(lines) == 0 {

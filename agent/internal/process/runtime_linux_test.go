@@ -201,7 +201,7 @@ func TestLogIsBoundedText(t *testing.T) {
 	}
 	lines, err := f.driver.Tail(id, 2)
 	f.must(err)
-	if long := lines[1]; long.Seq != 98306 || long.Stream != "stdout" || len(long.Line) != api.MaxLine ||
+	if long := lines[1]; long.Seq != 98306 || long.Stream != "stdout" || len(long.Line) != api.MaxLogLineBytes ||
 		!strings.HasSuffix(long.Line, "…") || !utf8.ValidString(lines[0].Line) {
 		t.Errorf("last lines = %+v, want valid, truncated text with every line counted", lines)
 	}

@@ -48,7 +48,7 @@ func TestMaskInsideBase64(t *testing.T) {
 
 func TestTruncationRevealsNothing(t *testing.T) {
 	const secret = "SECRÉT-VÄLUE"
-	for n := api.MaxLine - 20; n <= api.MaxLine; n++ {
+	for n := api.MaxLogLineBytes - 20; n <= api.MaxLogLineBytes; n++ {
 		line := api.SanitizeLogLine([]byte(strings.Repeat(".", n) + secret + "...."))
 		if rest := strings.Trim(redact.New(secret).Mask(line), ".*…"); rest != "" {
 			t.Errorf("a secret at offset %d leaks %q", n, rest)

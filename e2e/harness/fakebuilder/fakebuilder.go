@@ -116,7 +116,7 @@ func call[Req, Res any](task *Task, e api.Endpoint[Req, Res], req Req) Res {
 
 // Log appends the lines of text to the build's log.
 func (task *Task) Log(text string) {
-	for lines := range slices.Chunk(strings.Split(text, "\n"), api.MaxLines) {
+	for lines := range slices.Chunk(strings.Split(text, "\n"), api.MaxLogLines) {
 		call(task, api.PostBuildLog, api.PostBuildLogRequest{
 			Task: task.id, Offset: task.lines, Lines: lines, Strategy: api.StrategyDockerfile,
 		})

@@ -404,12 +404,12 @@ func TestLog(t *testing.T) {
 		}
 
 		for i := range int64(3) {
-			j.log(3+400*i, slices.Repeat([]string{strings.Repeat("x", api.MaxLine)}, 400)...)
+			j.log(3+400*i, slices.Repeat([]string{strings.Repeat("x", api.MaxLogLineBytes)}, 400)...)
 		}
 		j.log(1203, "the end")
 		must(f.Builds.Cancel(servertest.Admin(t), api.CancelBuildRequest{ID: id}))
 		res, lines = read(api.BuildLogRequest{})
-		if !strings.Contains(lines[0], "lines were dropped") || len(lines)*api.MaxLine > api.MaxBody || res.Complete {
+		if !strings.Contains(lines[0], "lines were dropped") || len(lines)*api.MaxLogLineBytes > api.MaxBody || res.Complete {
 			t.Errorf("the first page has %d lines, starts with %.50q, complete = %t",
 				len(lines), lines[0], res.Complete)
 		}

@@ -32,7 +32,7 @@ func appendLog(tx *store.Tx, buildID, taskID string, lines ...string) error {
 		return fmt.Errorf("read build log size: %w", err)
 	}
 	for _, line := range lines {
-		line = api.Truncate(strings.ReplaceAll(api.Printable(line), "\n", " "), api.MaxLine)
+		line = api.Truncate(strings.ReplaceAll(api.Printable(line), "\n", " "), api.MaxLogLineBytes)
 		number, size = number+1, size+int64(len(line))+lineOverhead
 		_, err := tx.Exec(`
 			INSERT INTO build_logs (build_id, number, end_offset, at, task_id, line) VALUES ($1, $2, $3, $4, $5, $6)`,

@@ -97,9 +97,9 @@ func packError(err error) error {
 func (inv *invocation) upload(
 	ctx context.Context, name string, archive *pack.Archive,
 ) (f api.PutFileResponse, err error) {
-	if archive.Size > api.MaxFile {
+	if archive.Size > api.MaxFileBytes {
 		return f, cmdline.Usagef("the archive of %s is %s and the limit is %s; exclude files with %s",
-			name, formatSize(archive.Size), formatSize(api.MaxFile), pack.IgnoreFile)
+			name, formatSize(archive.Size), formatSize(api.MaxFileBytes), pack.IgnoreFile)
 	}
 	e := api.PutFile
 	target, header := e.Encode(api.PutFileRequest{Digest: api.Digest(archive.SHA256), Encrypt: true})

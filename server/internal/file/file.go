@@ -27,7 +27,7 @@ type Service struct {
 	blobs     blob.Store
 	vault     *vault.Vault
 	log       *slog.Logger
-	maxSize   int64 // bytes; 0 means api.MaxFile
+	maxSize   int64 // bytes; 0 means api.MaxFileBytes
 	consumers Consumers
 }
 
@@ -71,7 +71,7 @@ func (all AllConsumers) NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool
 }
 
 // New returns a Service that accepts uploads of up to maxSize bytes. A maxSize
-// of 0 means [api.MaxFile].
+// of 0 means [api.MaxFileBytes].
 func New(
 	st *store.Store, blobs blob.Store, v *vault.Vault, maxSize int64, consumers Consumers, log *slog.Logger,
 ) *Service {

@@ -32,7 +32,7 @@ type upload struct {
 }
 
 // MaxSize returns the maximum size of an upload in bytes.
-func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFile) }
+func (s *Service) MaxSize() int64 { return cmp.Or(s.maxSize, api.MaxFileBytes) }
 
 // Put handles [api.PutFile]. Uploading existing content returns the existing
 // file. If that file is corrupt, an unencrypted one is repaired and an encrypted

@@ -62,9 +62,9 @@ func Context(ctx context.Context, dir string, opts ContextOptions) (*Archive, er
 		}
 		return fmt.Errorf("%w: no files found, or all are excluded by %s", ErrInvalid, dockerIgnoreFile)
 	})
-	if err == nil && archive.Size > api.MaxFile {
+	if err == nil && archive.Size > api.MaxFileBytes {
 		archive.Remove()
-		return nil, contextTooLarge(fmt.Sprintf("%d MiB after compression", api.MaxFile>>20))
+		return nil, contextTooLarge(fmt.Sprintf("%d MiB after compression", api.MaxFileBytes>>20))
 	}
 	return archive, err
 }

@@ -143,7 +143,7 @@ func open(t *testing.T, url, dir string, clock *Clock) *Fleet {
 		AgentURL:            "https://server:8443",
 		KubeAgent:           kubeAgent,
 		HeartbeatInterval:   api.HeartbeatInterval,
-		Protocol:            api.Supported,
+		Protocol:            api.SupportedProtocols,
 	}}
 	f.start()
 	return f

@@ -22,7 +22,7 @@ const (
 	// newFileID stands for an archive that a dry run did not store.
 	newFileID = "file_new"
 	// maxStoredBytes bounds the total size of the archives of one fetch.
-	maxStoredBytes = 4 * api.MaxFile
+	maxStoredBytes = 4 * api.MaxFileBytes
 )
 
 // checkIgnoreFiles checks that no ignore file is a symbolic link to a path outside

@@ -318,7 +318,7 @@ func TestOutdatedAgentCanBeTheCanary(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.disconnect("a b")
 		id := f.upgrade("2.0.0", "")
-		f.agents["a"].protocol = api.Supported.Min - 1
+		f.agents["a"].protocol = api.SupportedProtocols.Min - 1
 		f.wantNoRequest("a")
 		f.elapse(5 * time.Minute)
 		f.want(id, "running a=updating b=offline")
@@ -334,7 +334,7 @@ func TestOutdatedAgentPollsAnotherServer(t *testing.T) {
 	f := newFixture(t, a, "a")
 	f.disconnect("a")
 	id := f.upgrade("2.0.0", "")
-	f.agents["a"].protocol = api.Supported.Min - 1
+	f.agents["a"].protocol = api.SupportedProtocols.Min - 1
 	other := *f
 	other.Fleet = b
 	other.wantNoRequest("a")

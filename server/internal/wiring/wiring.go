@@ -80,7 +80,7 @@ type Config struct {
 
 	RegistryStorage     blob.Bucket
 	CheckoutDir         string // holds git checkouts; emptied at startup
-	MaxFileSize         int64  // in bytes; 0 means api.MaxFile
+	MaxFileSize         int64  // in bytes; 0 means api.MaxFileBytes
 	AuditCheckpointFile string
 
 	Version         string      // of the server

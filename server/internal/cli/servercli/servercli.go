@@ -197,7 +197,7 @@ func serverTokenCommand() *urfave.Command {
 		Flags:       DataFlags(false),
 		Action: MaintenanceAction(func(c *urfave.Context) error {
 			token, err := AsDataOwner(c, func() (string, error) {
-				return server.MintToken(c.Context, MaintenanceConfig(c))
+				return server.CreateAdminToken(c.Context, MaintenanceConfig(c))
 			})
 			if err != nil {
 				return err
