@@ -507,7 +507,7 @@ paths:
       description: GetConfig returns the calling node's configuration. The response
         is an envelope containing a Config. Each response is signed with a higher
         seq, so the agent can detect replays. It is available before approval so that
-        waiting nodes learn of new server addresses. See PROTOCOL.md, "Configuration".
+        waiting nodes receive new server addresses. See PROTOCOL.md, "Configuration".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -843,7 +843,7 @@ paths:
         - secret-reads
       summary: Reports local attempts to read secret sets, whether allowed or denied
       description: PostSecretReads reports local attempts to read secret sets, whether
-        allowed or denied. The server ignores records with a known ID.
+        allowed or denied. The server ignores records whose ID it has already stored.
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -948,8 +948,8 @@ paths:
         - access-log
       summary: Reports the keys that the agent authorized for sshd
       description: PostAccessLog reports the keys that the agent authorized for sshd.
-        The server ignores records with a known ID and records for grants not assigned
-        to the node.
+        The server ignores records whose ID it has already stored, and records for
+        grants not assigned to the node.
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -1217,8 +1217,9 @@ paths:
         - upgrade
       summary: Returns an envelope that contains the calling node's UpgradeDocument
       description: GetUpgrade returns an envelope that contains the calling node's
-        UpgradeDocument. It accepts every protocol version and never changes, so that
-        an outdated agent can upgrade. See PROTOCOL.md, "Agent upgrades".
+        UpgradeDocument. The endpoint accepts every protocol version and its format
+        never changes, so that an outdated agent can upgrade. See PROTOCOL.md, "Agent
+        upgrades".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -1267,8 +1268,9 @@ paths:
         - upgrade
       summary: Reports the progress or outcome of an upgrade request
       description: PostUpgradeReport reports the progress or outcome of an upgrade
-        request. Like GetUpgrade, it accepts every protocol version and never changes.
-        A report about a request that is no longer the node's is accepted and ignored.
+        request. Like GetUpgrade, it accepts every protocol version and its format
+        never changes. A report about anything but the node's current upgrade request
+        is accepted and ignored.
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -1318,8 +1320,9 @@ paths:
         - releases
       summary: Downloads an agent binary or an install script by its SHA-256
       description: GetPublicFile downloads an agent binary or an install script by
-        its SHA-256. It needs no credentials or protocol headers, and it never changes.
-        The caller must verify the content. See PROTOCOL.md, "Agent upgrades".
+        its SHA-256. The endpoint needs no credentials or protocol headers, and it
+        is the same in every protocol version. The caller must verify the content.
+        See PROTOCOL.md, "Agent upgrades".
       security: []
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
@@ -1461,9 +1464,9 @@ paths:
       operationId: ListLogLeases
       tags:
         - logs
-      summary: Lists the app logs that the server currently wants from the calling
+      summary: Lists the app logs that the server currently requests from the calling
         node
-      description: 'ListLogLeases lists the app logs that the server currently wants
+      description: 'ListLogLeases lists the app logs that the server currently requests
         from the calling node. Each entry is a lease: a request for logs that expires
         unless it is renewed. Leases are desired state rather than commands: the agent
         sends logs for as long as a lease is listed. See PROTOCOL.md, "Logs".'
@@ -1753,8 +1756,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: a temporary file on its way between an operator and a
-            node'
+          description: 'OK: a temporary file that the server passes between an operator
+            and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1821,8 +1824,8 @@ paths:
             schema: {}
       responses:
         "200":
-          description: 'OK: a temporary file on its way between an operator and a
-            node'
+          description: 'OK: a temporary file that the server passes between an operator
+            and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2120,8 +2123,9 @@ paths:
       summary: Appends to the log of a task that the calling node runs
       description: PostBuildLog appends to the log of a task that the calling node
         runs. The agent calls it at least every 3 seconds, with or without lines,
-        to learn of a cancellation. It fails with not_found if the server does not
-        know the task, and the agent must then stop the build. See PROTOCOL.md, "Builds".
+        to check for a cancellation. It fails with not_found if the server has no
+        record of the task, and the agent must then stop the build. See PROTOCOL.md,
+        "Builds".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -2242,9 +2246,9 @@ paths:
       operationId: GetBuildBlob
       tags:
         - builds
-      summary: Returns how much of a blob the server has for a running task of the
-        calling node
-      description: GetBuildBlob returns how much of a blob the server has for a running
+      summary: Returns the upload progress of a blob for a running task of the calling
+        node
+      description: GetBuildBlob returns the upload progress of a blob for a running
         task of the calling node. The blob is complete if an earlier build of the
         app pushed it, and has size 0 if its upload has not begun.
       parameters:
@@ -2265,8 +2269,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: a temporary file on its way between an operator and a
-            node'
+          description: 'OK: a temporary file that the server passes between an operator
+            and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2329,8 +2333,8 @@ paths:
             schema: {}
       responses:
         "200":
-          description: 'OK: a temporary file on its way between an operator and a
-            node'
+          description: 'OK: a temporary file that the server passes between an operator
+            and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3828,8 +3832,8 @@ components:
             deploy, so that nodes need no access to other registries.
         source:
           $ref: '#/components/schemas/ComposeSource'
-          description: The repository that the spec was loaded from. A deploy without
-            a definition loads it from there again.
+          description: The repository that the spec was loaded from. A deploy request
+            that includes no spec reloads the spec from this repository.
         redacted:
           type: boolean
           description: True if values were removed, leaving only the structure. A
@@ -3933,12 +3937,17 @@ components:
           additionalProperties:
             type: string
             contentEncoding: base64
-          description: Content of each of the settings' secrets, by ID.
+          description: Content of each build secret in settings.secrets, by ID.
         port:
           type: integer
           minimum: 1
           maximum: 65535
           description: Port on which a static site or buildpacks app must listen.
+        host_access:
+          type: boolean
+          description: The app has host access. Such a build must not share a cache
+            with the app's other builds, which tokens without the admin scope can
+            start.
     BuildPayload:
       description: BuildPayload is the payload of a build command.
       type: object
@@ -4831,7 +4840,7 @@ components:
           description: The uploaded dump. If omitted, the agent fetches CommandSecrets.ImportURL.
         mode:
           $ref: '#/components/schemas/ImportMode'
-          description: 'Default: empty.'
+          description: 'What to do with existing data. Default: the mode `empty`.'
         safety_backup_id:
           type: string
           description: Backup to take of the current data. If it fails, nothing is
@@ -4858,7 +4867,7 @@ components:
           description: Bytes read, after decompression.
         source_version:
           type: string
-          description: Version of the server that the dump came from, such as 15.4.
+          description: PostgreSQL version that the dump came from, such as 15.4.
         skipped_statements:
           type: integer
           description: Number of statements that were left out, such as grants and
@@ -5666,7 +5675,7 @@ components:
             as 1.
         hello_requested:
           type: boolean
-          description: The server has no description of this agent process. The agent
+          description: The server has no `hello` from this agent process. The agent
             should immediately send a heartbeat that includes `hello`.
         cursors:
           $ref: '#/components/schemas/Cursors'
@@ -5675,7 +5684,7 @@ components:
         new_session_requested:
           type: boolean
           description: Two processes are using this session ID. The agent should regenerate
-            its random part.
+            the random part of the ID.
         results_requested:
           type: array
           items:
@@ -6080,7 +6089,8 @@ components:
             type: string
           description: Namespaces that are omitted along with their resources, sorted.
     InventoryStatus:
-      description: InventoryStatus is the agent's view of the synchronization.
+      description: InventoryStatus is the state of inventory synchronization, as reported
+        by the agent.
       type: object
       properties:
         snapshot_id:
@@ -6333,9 +6343,9 @@ components:
           items:
             $ref: '#/components/schemas/KubeContainer'
     KubeResource:
-      description: 'KubeResource summarizes a Kubernetes object. Its fields are the
-        allow-list of what leaves a cluster: it has no annotations, environment variables,
-        commands, arguments or free-form messages. At most one of the kind-specific
+      description: 'KubeResource summarizes a Kubernetes object. Only these fields
+        are sent from the cluster to the server: there are no annotations, environment
+        variables, commands, arguments or free-form messages. At most one of the kind-specific
         fields is set.'
       type: object
       required:
@@ -6522,7 +6532,7 @@ components:
           type: string
         subject:
           $ref: '#/components/schemas/Subject'
-          description: The node fields are omitted.
+          description: What was backed up. Its node_id and node fields are omitted.
         version:
           type: integer
           description: PostgreSQL major version of a database backup.
@@ -6674,7 +6684,7 @@ components:
           type: string
           description: Human-readable explanation and remedy. Truncated to 4 KiB.
     MeshPeer:
-      description: MeshPeer is a node with which another has a WireGuard tunnel.
+      description: MeshPeer is the node at the other end of a WireGuard tunnel.
       type: object
       required:
         - node_id
@@ -6692,8 +6702,8 @@ components:
             allowed IP.
         endpoint:
           type: string
-          description: HOST:PORT at which the peer accepts UDP. Omitted if it only
-            connects outward.
+          description: HOST:PORT at which the peer accepts UDP. Omitted if the peer
+            makes only outbound connections.
         gateway:
           type: boolean
           description: The peer is a gateway, and may connect to this node's proxy
@@ -6761,8 +6771,8 @@ components:
           description: Settings that the node is using, without defaults.
         address:
           type: string
-          description: The address in the document that the node is using, with its
-            prefix length.
+          description: Mesh address that the node is using, from its peers document,
+            with the prefix length.
         public_key:
           type: string
           description: WireGuard public key, in base64. The private key never leaves
@@ -6770,7 +6780,8 @@ components:
         health:
           $ref: '#/components/schemas/MeshHealth'
           description: Outcome of applying the document. Heartbeats repeat it. If
-            the mesh is disabled, it is present only if removing it failed.
+            the mesh is disabled, this field is present only if the mesh teardown
+            failed.
         driver:
           type: string
           description: 'The WireGuard implementation: kernel or userspace.'
@@ -6785,7 +6796,7 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/MeshPeerStatus'
-          description: Every peer in the document that the node is using.
+          description: Status of every peer in the node's current peers document.
     MeshReportResponse:
       description: MeshReportResponse is empty.
       type: object
@@ -6809,8 +6820,8 @@ components:
           type: array
           items:
             type: string
-          description: IDs of the peer gateways that serve the same nodes, to which
-            ACME challenges that this gateway did not order are forwarded.
+          description: IDs of the peer gateways that serve the same nodes. This gateway
+            forwards ACME challenges to them if it did not order the certificate itself.
     MeshSettings:
       description: MeshSettings configures a node's membership in the WireGuard mesh.
       type: object
@@ -6831,8 +6842,8 @@ components:
         endpoint:
           type: string
           description: 'Where peers reach the node over UDP, as HOST or HOST:PORT.
-            The port defaults to listen_port. Default: detected for a gateway; other
-            nodes have none and connect outward.'
+            The port defaults to listen_port. Default: detected automatically for
+            a gateway. Other nodes have no endpoint and make only outbound connections.'
         listen_port:
           type: integer
           minimum: 0
@@ -7104,8 +7115,8 @@ components:
           type: boolean
           description: The server was restored from a backup and an operator has not
             yet resumed automatic changes, so the document may be out of date. An
-            agent that has an earlier document must keep using that, without the peers
-            in revoked_nodes.
+            agent that has an earlier document must keep using the earlier one, without
+            the peers in revoked_nodes.
         revoked_nodes:
           type: array
           items:
@@ -7163,8 +7174,8 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: Number of lines that precede these. The server skips lines
-            that it has.
+          description: Number of lines sent before these. The server skips lines that
+            it has already stored.
         lines:
           type: array
           items:
@@ -7173,7 +7184,7 @@ components:
           description: Lines of at most 2000 bytes, with secrets masked.
         strategy:
           $ref: '#/components/schemas/BuildStrategy'
-          description: Omitted until the agent has chosen it.
+          description: Build strategy. Omitted until the agent has chosen it.
     PostBuildLogResponse:
       description: PostBuildLogResponse tells the agent whether to continue.
       type: object
@@ -7259,7 +7270,7 @@ components:
         PullPolicy determines when an image is fetched from its registry.
 
         * `always`: Fail instead of falling back to a cached image.
-        * `missing`: Use the node's image if it has one with the tag.
+        * `missing`: Use the node's local image if one has the tag.
         * `never`: Never contact a registry.
       type: string
       enum:
@@ -7555,8 +7566,8 @@ components:
             - type: string
               enum:
                 - ""
-          description: State of the command. Empty if the server does not know the
-            command.
+          description: State of the command. Empty if the server has no record of
+            the command.
     RevisionContent:
       description: RevisionContent is the complete spec of a revision.
       type: object
@@ -7662,7 +7673,7 @@ components:
           type: boolean
           description: The server was restored from a backup and an operator has not
             yet resumed automatic changes, so the document may be out of date. An
-            agent that has an earlier document must keep using that.
+            agent that has an earlier document must keep using the earlier one.
         settings:
           $ref: '#/components/schemas/IngressSettings'
         routes:
@@ -8141,8 +8152,8 @@ components:
         tracestate:
           type: string
     Transfer:
-      description: A Transfer is a temporary file on its way between an operator and
-        a node.
+      description: A Transfer is a temporary file that the server passes between an
+        operator and a node.
       type: object
       required:
         - id
@@ -8345,7 +8356,7 @@ components:
         * `trial`: the new version runs but is not yet confirmed
         * `succeeded`: the new version is confirmed
         * `failed`: the agent did not switch
-        * `rolled_back`: the agent switched, and the previous version returned
+        * `rolled_back`: the agent switched, then reverted to the previous version
       type: string
       enum:
         - pending

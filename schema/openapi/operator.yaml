@@ -675,8 +675,8 @@ paths:
       summary: Revokes a node if necessary and removes it from the list of nodes
       description: DeleteNode revokes a node if necessary and removes it from the
         list of nodes. Unless forced, it fails with node_in_use if an active node
-        has apps. Its record remains available by ID for 30 days, so that its agent
-        learns of the revocation.
+        has apps. Its record remains available by ID for 30 days, so that the server
+        can notify its agent of the revocation.
       security:
         - operatorToken:
             - admin
@@ -981,8 +981,9 @@ paths:
       description: PutNodeSettings replaces a node's settings and notifies the node
         immediately. The ConfigApplied condition shows when they have been applied.
         It fails with tier_too_low if the tier exceeds the one set at join time, and
-        with wrong_node_kind if a machine is given settings for clusters. A cluster
-        keeps its scope, which only UpdateCluster changes; a different one is invalid.
+        with wrong_node_kind if a machine is given settings for clusters. Only UpdateCluster
+        can change a cluster's inventory scope, so a request that specifies a different
+        scope is invalid.
       security:
         - operatorToken:
             - admin
@@ -1215,7 +1216,8 @@ paths:
         - name: kind
           in: query
           description: 'Only resources of this kind, named as in kubectl: Pod, pods
-            or po.'
+            or po. The name of a collector, such as workloads, selects all of its
+            kinds.'
           schema:
             type: string
         - name: namespace
@@ -2878,8 +2880,8 @@ paths:
       summary: Continues a paused rollout, retrying its failed nodes first
       description: ResumeRollout continues a paused rollout, retrying its failed nodes
         first. It requires the admin scope for an agent upgrade, and if the app has
-        host access, such as a privileged container. A rollout from a backup cannot
-        be resumed before ResumeFleet.
+        host access, such as a privileged container. A rollout that a server restore
+        paused cannot be resumed before ResumeFleet.
       security:
         - operatorToken:
             - deploy
@@ -3105,7 +3107,7 @@ paths:
             - read
       responses:
         "200":
-          description: 'OK: reports whether the server may change nodes on its own'
+          description: 'OK: reports whether the server may change nodes automatically'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3134,8 +3136,8 @@ paths:
       operationId: ListDifferences
       tags:
         - fleet
-      summary: Lists where the nodes differ from the server's desired state, and what
-        the server will do about it
+      summary: Lists where the nodes differ from the server's desired state, and the
+        action that the server will take for each difference
       security:
         - operatorToken:
             - read
@@ -3189,7 +3191,7 @@ paths:
               $ref: '#/components/schemas/ResumeFleetRequest'
       responses:
         "200":
-          description: 'OK: reports whether the server may change nodes on its own'
+          description: 'OK: reports whether the server may change nodes automatically'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3770,8 +3772,8 @@ paths:
         - databases
       summary: Takes a final backup and deletes a database
       description: DeleteDatabase takes a final backup and deletes a database. Its
-        backups are deleted 7 days later. It fails while an app links to it, unless
-        it is lost.
+        backups are deleted 7 days later. The request fails while an app links to
+        the database, unless the database is in the state lost.
       security:
         - operatorToken:
             - admin
@@ -4102,8 +4104,8 @@ paths:
             type: integer
         - name: after
           in: query
-          description: Cursor of an earlier response. The oldest lines after it are
-            returned.
+          description: Cursor from an earlier response. Returns the lines that follow
+            it, oldest first.
           schema:
             type: integer
             format: int64
@@ -5144,9 +5146,9 @@ paths:
             type: string
         - name: node
           in: query
-          description: Only the routes on the node with this ID or name, with their
-            status there or, if it has ingress disabled, on the gateways that serve
-            it.
+          description: Only the routes on the node with this ID or name. Their status
+            is then the status on that node or, if the node has ingress disabled,
+            on the gateways that serve it.
           schema:
             type: string
       responses:
@@ -6033,8 +6035,8 @@ paths:
       summary: Returns up to 1000 lines of a build's log
       description: 'GetBuildLog returns up to 1000 lines of a build''s log. To follow
         the log, repeat the request with after set to next, and with "Prefer: wait=30",
-        until complete is true. It requires the deploy scope because a log can show
-        build arguments.'
+        until complete is true. This endpoint requires the deploy scope because a
+        log can contain build arguments.'
       security:
         - operatorToken:
             - deploy
@@ -6620,8 +6622,9 @@ paths:
         webhook's secret
       description: 'DeliverWebhook receives an event from GitHub, GitLab or Gitea,
         authenticated by the webhook''s secret. It returns 202 if a push started a
-        build, and 200 if the event was ignored. The event only selects whether to
-        deploy: the server always fetches the repositories and refs that the app names.'
+        build, and 200 if the event was ignored. The event only determines whether
+        to deploy: the server always fetches the repositories and refs that the app
+        names.'
       security: []
       parameters:
         - name: id
@@ -7039,9 +7042,10 @@ paths:
       summary: Uploads a tar or tar.gz archive
       description: PutFile uploads a tar or tar.gz archive. The body must be non-empty
         and at most 1 GiB; Content-Encoding and Content-Range are rejected. It returns
-        201 for new content. For known content it returns 200 with the existing file,
-        repairing it if it was corrupt. A corrupt encrypted file is instead replaced
-        by a new file. An interrupted upload is discarded and must be restarted.
+        201 for new content. If the content is already stored, it returns 200 with
+        the existing file, which it repairs if it is corrupt. A corrupt encrypted
+        file is instead replaced by a new file. An interrupted upload is discarded
+        and must be restarted.
       security:
         - operatorToken:
             - deploy
@@ -7218,8 +7222,8 @@ paths:
             type: string
         - name: version
           in: query
-          description: Version of a binary that has none embedded. Otherwise it must
-            match.
+          description: Version to assign if the binary has no embedded version. If
+            it has one, the two must match.
           schema:
             type: string
       requestBody:
@@ -7368,11 +7372,11 @@ paths:
       tags:
         - upgrades
       summary: Starts a rollout that moves the selected nodes to an agent release,
-        which may be older than theirs
+        which may be older than their current version
       description: UpgradeAgents starts a rollout that moves the selected nodes to
-        an agent release, which may be older than theirs. The rollout endpoints show
-        and control it. A node that is offline when the rollout completes upgrades
-        when it returns. With dry_run, it returns 200 and changes nothing.
+        an agent release, which may be older than their current version. The rollout
+        endpoints show and control it. A node that is offline when the rollout completes
+        upgrades when it returns. With dry_run, it returns 200 and changes nothing.
       security:
         - operatorToken:
             - admin
@@ -7461,8 +7465,8 @@ paths:
               $ref: '#/components/schemas/CreateTransferRequest'
       responses:
         "201":
-          description: 'Created: a temporary file on its way between an operator and
-            a node'
+          description: 'Created: a temporary file that the server passes between an
+            operator and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -7513,8 +7517,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: a temporary file on its way between an operator and a
-            node'
+          description: 'OK: a temporary file that the server passes between an operator
+            and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -7558,8 +7562,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: a temporary file on its way between an operator and a
-            node'
+          description: 'OK: a temporary file that the server passes between an operator
+            and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -7629,8 +7633,8 @@ paths:
             schema: {}
       responses:
         "200":
-          description: 'OK: a temporary file on its way between an operator and a
-            node'
+          description: 'OK: a temporary file that the server passes between an operator
+            and a node'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -7992,9 +7996,9 @@ paths:
       summary: Re-encrypts all secret values, app specs, file keys and registry passwords
         with a new key
       description: RekeySecrets re-encrypts all secret values, app specs, file keys
-        and registry passwords with a new key. A server that cannot share its database
-        also replaces its secret key file. An interrupted rekey resumes when a server
-        next starts.
+        and registry passwords with a new key. A server whose database cannot be shared
+        with other servers also replaces its secret key file. An interrupted rekey
+        resumes when a server next starts.
       security:
         - operatorToken:
             - admin
@@ -8557,10 +8561,11 @@ paths:
       tags:
         - commands
       summary: Queues a command for an active node
-      description: |-
-        SendCommand queues a command for an active node. A deploy command requires the admin scope, and its spec is redacted in responses.
-
-        It returns 201. With "Prefer: wait=N", it returns 200 once the command has finished, or 202 after N seconds. The traceparent and tracestate headers are propagated to the node.
+      description: 'SendCommand queues a command for an active node. A deploy command
+        requires the admin scope, and its spec is redacted in responses. It returns
+        201. With "Prefer: wait=N", it returns 200 once the command has finished,
+        or 202 after N seconds. The traceparent and tracestate headers are propagated
+        to the node.'
       security:
         - operatorToken:
             - deploy
@@ -9086,10 +9091,10 @@ paths:
       operationId: ResumeBatch
       tags:
         - batches
-      summary: Resumes a batch that is paused or was restored from a backup
-      description: ResumeBatch resumes a batch that is paused or was restored from
-        a backup. Earlier failures no longer count toward max_failures. It fails with
-        batch_finished if the batch is done or canceled.
+      summary: Resumes a batch that was paused by failures or by a server restore
+      description: ResumeBatch resumes a batch that was paused by failures or by a
+        server restore. Earlier failures no longer count toward max_failures. It fails
+        with batch_finished if the batch is done or canceled.
       security:
         - operatorToken:
             - deploy
@@ -9213,7 +9218,7 @@ paths:
         - events
       summary: Lists or streams events, oldest first by default
       description: |-
-        ListEvents lists or streams events, oldest first by default. The after parameter is the ID of the last event seen.
+        ListEvents lists or streams events, oldest first by default. The after parameter is the ID of the last event received.
 
         With "Accept: application/x-ndjson", it returns one event per line without pagination. With "Accept: text/event-stream", it streams events with their ID as the SSE id and their kind as the SSE event, and honors Last-Event-ID. Live streams start at the current time unless after or since is set, and send a keepalive at least every 15 seconds.
 
@@ -9295,7 +9300,7 @@ paths:
         - audit
       summary: Lists audit entries, oldest first by default
       description: |-
-        ListAudit lists audit entries, oldest first by default. The log covers changes by operators, operator requests denied with a 4xx status, joins and leaves. The after parameter is the seq of the last entry seen.
+        ListAudit lists audit entries, oldest first by default. The log covers changes by operators, joins, leaves and operator requests denied with a 4xx status (except 404 for a GET). The after parameter is the seq of the last entry received.
 
         With "Accept: application/x-ndjson" and no query parameters, it exports the whole log: an AuditHead followed by one AuditEntry per line.
       security:
@@ -9787,9 +9792,10 @@ components:
         scoped to the operator token and endpoint for 24 hours. An identical retry
         gets the original response with "Idempotent-Replayed: true". A different request
         fails with idempotency_key_reused and a concurrent one with idempotency_key_in_use.
-        After a crash, or from another server while the original waits, a retry gets
-        the response as of the change. Requests that fail without a change do not
-        consume the key.'
+        After a server crash, or if a retry reaches another server while the original
+        request is still waiting for completion, the retry gets the response as it
+        was when the change was committed. Requests that fail without a change do
+        not consume the key.'
       schema:
         type: string
         maxLength: 255
@@ -11970,8 +11976,8 @@ components:
             deploy, so that nodes need no access to other registries.
         source:
           $ref: '#/components/schemas/ComposeSource'
-          description: The repository that the spec was loaded from. A deploy without
-            a definition loads it from there again.
+          description: The repository that the spec was loaded from. A deploy request
+            that includes no spec reloads the spec from this repository.
         redacted:
           type: boolean
           description: True if values were removed, leaving only the structure. A
@@ -12024,8 +12030,9 @@ components:
         fallback_revision:
           type: integer
           format: int64
-          description: Newest revision that the nodes still have, if the latest revision
-            has failed and is not deployed on any node, or was rolled back automatically.
+          description: Newest revision that is still on the nodes. Set only if the
+            latest revision failed and is not deployed on any node, or was rolled
+            back automatically.
         message:
           type: string
           description: The most important problem, such as an unhealthy service or
@@ -12117,9 +12124,9 @@ components:
           description: Client address as seen by the server.
         operation:
           type: string
-          description: Route, such as "POST /api/v1/nodes/{node}/revoke", the CLI
-            command that was run on the server host, "automatic pause" or "automatic
-            rollback".
+          description: 'The action: an API route such as "POST /api/v1/nodes/{node}/revoke",
+            a CLI command that was run on the server host, "automatic pause" or "automatic
+            rollback".'
         target:
           type: string
           description: Values of the route's path parameters.
@@ -12230,7 +12237,7 @@ components:
           format: int64
         on_node:
           type: boolean
-          description: Whether an active node has the file.
+          description: Whether the backup file is stored on an active node.
         copy:
           $ref: '#/components/schemas/BackupStep'
           description: Progress of the encrypted copy in the server's backup storage.
@@ -12251,7 +12258,7 @@ components:
 
         * `safety`: Taken before a restore or import.
         * `final`: Taken before a database was removed.
-        * `recovered`: Found on a node by a restored server.
+        * `recovered`: Reported by a node to a restored server that had no record of it.
       type: string
       enum:
         - manual
@@ -12324,7 +12331,7 @@ components:
           description: Do not stop services while backing up a volume.
         backups:
           $ref: '#/components/schemas/BackupSummary'
-          description: Covers only the backups of this schedule.
+          description: Summary of the backups that this schedule created.
         next_run_at:
           type: string
           format: date-time
@@ -12452,7 +12459,7 @@ components:
             or removing an app. Such a batch has no labels.
         paused_by_restore:
           type: boolean
-          description: Whether the batch was restored from a backup. If so, it queues
+          description: Whether a server restore paused the batch. If so, it queues
             no commands until an operator calls ResumeBatch or ResumeFleet.
         nodes:
           type: integer
@@ -12780,7 +12787,7 @@ components:
 
         * `queued`: waiting to start
         * `running`: in progress
-        * `succeeded`: a task has its image; a build has created its revision
+        * `succeeded`: the task produced its image, or the build created its revision
         * `failed`: ended with an error, timed out or was interrupted
         * `canceled`: ended by an operator, a later deploy or another task's failure
       type: string
@@ -12825,7 +12832,7 @@ components:
           description: Reference of the image to mirror. Omitted when building.
         strategy:
           $ref: '#/components/schemas/BuildStrategy'
-          description: Omitted until the builder has detected it.
+          description: Build strategy. Omitted until the builder has detected it.
         node_id:
           type: string
           description: ID of the node that runs the task.
@@ -12870,9 +12877,9 @@ components:
           description: Node name.
         enabled:
           type: boolean
-          description: Whether the node builds images for other nodes, which then
-            trust it with their code. Any node may build an app that runs only on
-            that node.
+          description: Whether the node builds images for other nodes. Those nodes
+            run whatever it produces, so it must be trusted. Even if this is false,
+            the node can build an app that runs only on that node.
         max_concurrent:
           type: integer
           minimum: 0
@@ -13331,8 +13338,7 @@ components:
             Omitted once acked.
         requested_by:
           type: string
-          description: Name of the requesting operator token, or its ID if it has
-            no name.
+          description: Name of the operator who requested the command.
         traceparent:
           type: string
           description: W3C traceparent of the command's span.
@@ -13723,7 +13729,7 @@ components:
             or removing an app. Such a batch has no labels.
         paused_by_restore:
           type: boolean
-          description: Whether the batch was restored from a backup. If so, it queues
+          description: Whether a server restore paused the batch. If so, it queues
             no commands until an operator calls ResumeBatch or ResumeFleet.
         nodes:
           type: integer
@@ -13755,18 +13761,18 @@ components:
           description: Lowercase letters, digits and hyphens.
         version:
           type: integer
-          description: 'PostgreSQL major version, 14 to 17. Default: that of from_backup,
-            or 17.'
+          description: 'PostgreSQL major version, 14 to 17. Default: the version of
+            from_backup, or 17.'
         storage_bytes:
           type: integer
           format: int64
-          description: 'Default: that of the database that from_backup came from,
-            or 10 GiB.'
+          description: 'Storage limit. Default: the limit of the database that from_backup
+            was taken from, or 10 GiB.'
         mem_bytes:
           type: integer
           format: int64
-          description: 'Default: that of the database that from_backup came from,
-            or 512 MiB.'
+          description: 'Memory limit. Default: the limit of the database that from_backup
+            was taken from, or 512 MiB.'
         node:
           type: string
           description: 'Node ID or name. Default: the eligible node with the fewest
@@ -13855,9 +13861,9 @@ components:
           description: 'Lifetime in seconds. Default: 3600. Maximum: 30 days.'
         replaces:
           type: string
-          description: ID or name of a node to revoke when the new one joins. It may
-            already be revoked, and must be of the same kind. A Kubernetes cluster
-            passes on its inventory scope.
+          description: ID or name of a node to revoke when the new one joins. That
+            node may already be revoked, and must be of the same kind. A new Kubernetes
+            cluster inherits its inventory scope.
         allow_machine_reuse:
           type: boolean
           description: Allow the join even if an active node has the same machine
@@ -13992,7 +13998,8 @@ components:
           type: string
         name:
           type: string
-          description: Omitted for tokens created locally on the server host.
+          description: Tokens created on the server host are named admin, admin-2
+            and so on.
         scope:
           $ref: '#/components/schemas/Scope'
         state:
@@ -14041,7 +14048,7 @@ components:
           description: The uploaded dump. If omitted, the agent fetches CommandSecrets.ImportURL.
         mode:
           $ref: '#/components/schemas/ImportMode'
-          description: 'Default: empty.'
+          description: 'What to do with existing data. Default: the mode `empty`.'
         safety_backup_id:
           type: string
           description: Backup to take of the current data. If it fails, nothing is
@@ -14068,7 +14075,7 @@ components:
           description: Bytes read, after decompression.
         source_version:
           type: string
-          description: Version of the server that the dump came from, such as 15.4.
+          description: PostgreSQL version that the dump came from, such as 15.4.
         skipped_statements:
           type: integer
           description: Number of statements that were left out, such as grants and
@@ -14407,8 +14414,8 @@ components:
         expected_revision:
           type: integer
           format: int64
-          description: If set, the request fails with conflict unless this is the
-            app's latest revision, or is 0 and the app has never been deployed.
+          description: If set, the request fails with conflict unless this equals
+            the app's latest revision. Use 0 for an app that has never been deployed.
         image:
           type: string
           maxLength: 255
@@ -14457,7 +14464,8 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Route'
-          description: A route without a port of its own forwards to port.
+          description: Routes to the service. A route that sets no port forwards to
+            `port`.
         node:
           type: string
           description: Node ID or name.
@@ -14805,8 +14813,8 @@ components:
           description: 'Seconds to hold the test stream open. Default: 20.'
     Difference:
       description: Difference is an app that is not in its desired state on a node.
-        If app is empty, it concerns a database, the agent's version, the mesh or
-        else the node's ingress settings.
+        If app is empty, it concerns a database, the agent's version, the mesh, a
+        Kubernetes cluster's scope or else the node's ingress settings.
       type: object
       required:
         - node_id
@@ -14846,6 +14854,11 @@ components:
         mesh:
           type: boolean
           description: The node's mesh settings, address or peers differ.
+        scope:
+          $ref: '#/components/schemas/InventoryScope'
+          description: Scope with which a Kubernetes cluster resumes collecting. Every
+            active cluster is listed while the fleet is paused, because a restore
+            may have widened its scope.
     DifferencePage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -15327,9 +15340,9 @@ components:
             in the response's pending_nodes and must rejoin.
       additionalProperties: false
     Fleet:
-      description: Fleet reports whether the server may change nodes on its own. After
-        a restore from a backup, its desired state may be stale, so it waits for an
-        operator.
+      description: Fleet reports whether the server may change nodes automatically.
+        After a restore from a backup, the server's desired state may be stale, so
+        automatic changes are paused until an operator resumes them.
       type: object
       required:
         - paused
@@ -15375,12 +15388,12 @@ components:
         url:
           type: string
           description: The repository, or the host or group of repositories, that
-            it is used for.
+            the credential is used for.
         username:
           type: string
         public_key:
           type: string
-          description: Public half of the SSH key, in authorized_keys format.
+          description: SSH public key, in authorized_keys format.
         host_key_fingerprints:
           type: array
           items:
@@ -15683,8 +15696,8 @@ components:
       properties:
         name:
           type: string
-          description: Name of the operator token or OpenID Connect user. For an unnamed
-            token, its ID.
+          description: Name of the operator token or OpenID Connect user, as it appears
+            in the audit log.
         scope:
           $ref: '#/components/schemas/Scope'
         apps:
@@ -15765,7 +15778,9 @@ components:
             a secret.
         mode:
           $ref: '#/components/schemas/ImportMode'
-          description: 'Default: empty. The replace mode takes a safety backup.'
+          description: 'What to do with existing data. Default: `empty`, which fails
+            unless the database is empty. The mode `replace` takes a safety backup
+            first.'
       additionalProperties: false
     ImportMode:
       description: |-
@@ -15790,7 +15805,7 @@ components:
           description: Bytes read, after decompression.
         source_version:
           type: string
-          description: Version of the server that the dump came from, such as 15.4.
+          description: PostgreSQL version that the dump came from, such as 15.4.
         skipped_statements:
           type: integer
           description: Number of statements that were left out, such as grants and
@@ -16046,7 +16061,8 @@ components:
         - current
         - stale
     InventorySummary:
-      description: InventorySummary describes what the server holds about a cluster.
+      description: InventorySummary describes the inventory that the server stores
+        for a cluster.
       type: object
       required:
         - state
@@ -16245,9 +16261,9 @@ components:
           items:
             $ref: '#/components/schemas/KubeContainer'
     KubeResource:
-      description: 'KubeResource summarizes a Kubernetes object. Its fields are the
-        allow-list of what leaves a cluster: it has no annotations, environment variables,
-        commands, arguments or free-form messages. At most one of the kind-specific
+      description: 'KubeResource summarizes a Kubernetes object. Only these fields
+        are sent from the cluster to the server: there are no annotations, environment
+        variables, commands, arguments or free-form messages. At most one of the kind-specific
         fields is set.'
       type: object
       required:
@@ -16447,7 +16463,7 @@ components:
           type: string
         subject:
           $ref: '#/components/schemas/Subject'
-          description: The node fields are omitted.
+          description: What was backed up. Its node_id and node fields are omitted.
         version:
           type: integer
           description: PostgreSQL major version of a database backup.
@@ -16584,8 +16600,8 @@ components:
         endpoint:
           type: string
           description: 'Where peers reach the node over UDP, as HOST or HOST:PORT.
-            The port defaults to listen_port. Default: detected for a gateway; other
-            nodes have none and connect outward.'
+            The port defaults to listen_port. Default: detected automatically for
+            a gateway. Other nodes have no endpoint and make only outbound connections.'
         listen_port:
           type: integer
           minimum: 0
@@ -16628,7 +16644,8 @@ components:
         since:
           type: string
           format: date-time
-          description: When the server first saw the tunnel in this state, if known.
+          description: When the server first observed the tunnel in this state, if
+            known.
     MeshTunnelPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -17081,8 +17098,8 @@ components:
         health:
           $ref: '#/components/schemas/MeshHealth'
           description: Last reported state. Omitted if the node has not reported on
-            these settings or is offline. If the mesh is disabled, it is present only
-            if removing it failed.
+            these settings or is offline. If the mesh is disabled, this field is present
+            only if the mesh teardown failed.
         driver:
           type: string
           description: 'The WireGuard implementation: kernel or userspace.'
@@ -17455,7 +17472,8 @@ components:
           type: string
         name:
           type: string
-          description: Omitted for tokens created locally on the server host.
+          description: Tokens created on the server host are named admin, admin-2
+            and so on.
         scope:
           $ref: '#/components/schemas/Scope'
         state:
@@ -17547,7 +17565,7 @@ components:
         found_at:
           type: string
           format: date-time
-          description: Time at which the server first learned of the orphan.
+          description: Time at which the server first received a report of the orphan.
     OrphanPage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -17750,8 +17768,8 @@ components:
         expected_revision:
           type: integer
           format: int64
-          description: If set, the request fails with conflict unless this is the
-            app's latest revision, or is 0 and the app has never been deployed.
+          description: If set, the request fails with conflict unless this equals
+            the app's latest revision. Use 0 for an app that has never been deployed.
         image:
           type: string
           maxLength: 255
@@ -17800,7 +17818,8 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Route'
-          description: A route without a port of its own forwards to port.
+          description: Routes to the service. A route that sets no port forwards to
+            `port`.
         node:
           type: string
           description: Node ID or name.
@@ -17938,7 +17957,7 @@ components:
         PullPolicy determines when an image is fetched from its registry.
 
         * `always`: Fail instead of falling back to a cached image.
-        * `missing`: Use the node's image if it has one with the tag.
+        * `missing`: Use the node's local image if one has the tag.
         * `never`: Never contact a registry.
       type: string
       enum:
@@ -17989,8 +18008,8 @@ components:
         expected_revision:
           type: integer
           format: int64
-          description: If set, the request fails with conflict unless this is the
-            app's latest revision, or is 0 and the app has never been deployed.
+          description: If set, the request fails with conflict unless this equals
+            the app's latest revision. Use 0 for an app that has never been deployed.
         image:
           type: string
           maxLength: 255
@@ -18039,7 +18058,8 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Route'
-          description: A route without a port of its own forwards to port.
+          description: Routes to the service. A route that sets no port forwards to
+            `port`.
         node:
           type: string
           description: Node ID or name.
@@ -18206,8 +18226,8 @@ components:
         ssh_key:
           type: string
           description: 'Unencrypted private key of at most 16 KiB in PEM format. Default
-            for an SSH URL: the server generates a key, whose public half can be added
-            as a deploy key.'
+            for an SSH URL: the server generates a key pair, whose public key can
+            be added as a deploy key.'
         known_hosts:
           type: string
           description: 'Trusted host keys in known_hosts format, at most 16 KiB. Default
@@ -18217,8 +18237,8 @@ components:
           items:
             type: string
           description: 'Names of the apps that may use the credential. An empty list
-            allows all apps. Default: the list of the credential that is replaced,
-            or else all apps.'
+            allows all apps. Default: the existing credential''s list, or all apps
+            for a new credential.'
       additionalProperties: false
     PutMeshRequest:
       description: PutMeshRequest holds the settings that apply to the whole mesh.
@@ -18238,9 +18258,9 @@ components:
       properties:
         enabled:
           type: boolean
-          description: Whether the node builds images for other nodes, which then
-            trust it with their code. Any node may build an app that runs only on
-            that node.
+          description: Whether the node builds images for other nodes. Those nodes
+            run whatever it produces, so it must be trusted. Even if this is false,
+            the node can build an app that runs only on that node.
         max_concurrent:
           type: integer
           minimum: 0
@@ -18322,8 +18342,8 @@ components:
         endpoint:
           type: string
           description: 'Where peers reach the node over UDP, as HOST or HOST:PORT.
-            The port defaults to listen_port. Default: detected for a gateway; other
-            nodes have none and connect outward.'
+            The port defaults to listen_port. Default: detected automatically for
+            a gateway. Other nodes have no endpoint and make only outbound connections.'
         listen_port:
           type: integer
           minimum: 0
@@ -18780,8 +18800,8 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: 'Revision to restore. Default: the latest earlier one whose
-            rollout completed.'
+          description: 'Revision to restore. Default: the most recent earlier revision
+            whose rollout completed.'
         file_conflicts:
           $ref: '#/components/schemas/ConflictPolicy'
           description: 'How to resolve a mounted file that changed both in the upload
@@ -18825,8 +18845,8 @@ components:
           description: What the rollout is waiting for, or why it stopped.
         needs_fleet_resume:
           type: boolean
-          description: Whether the rollout was restored from a backup and cannot be
-            resumed before ResumeFleet.
+          description: Whether a server restore paused the rollout, so that it cannot
+            be resumed before ResumeFleet.
         batches:
           type: integer
           description: Number of batches started so far.
@@ -19093,7 +19113,7 @@ components:
         url:
           type: string
           description: Includes the port if the route's nodes listen on a nonstandard
-            one. Gateways take precedence.
+            one. If gateways serve the route, their port is used.
         state:
           $ref: '#/components/schemas/RouteState'
           description: The worst state on any node, or pending if no node serves the
@@ -19507,8 +19527,7 @@ components:
             Omitted once acked.
         requested_by:
           type: string
-          description: Name of the requesting operator token, or its ID if it has
-            no name.
+          description: Name of the operator who requested the command.
         traceparent:
           type: string
           description: W3C traceparent of the command's span.
@@ -19804,8 +19823,8 @@ components:
             retry timeout.
         stop_first_reason:
           type: string
-          description: What makes a routed service stop before its replacement starts,
-            such as "a writable mount".
+          description: The setting that forces a routed service to stop before its
+            replacement starts, such as "a writable mount".
         added_routes:
           type: array
           items:
@@ -19862,8 +19881,8 @@ components:
           type: string
         name:
           type: string
-          description: Name of the operator token or OpenID Connect user. For an unnamed
-            token, its ID.
+          description: Name of the operator token or OpenID Connect user, as it appears
+            in the audit log.
         actor_id:
           type: string
           description: ID of the operator token or user, as it appears in the audit
@@ -20271,8 +20290,8 @@ components:
         - custom
         - none
     Transfer:
-      description: A Transfer is a temporary file on its way between an operator and
-        a node.
+      description: A Transfer is a temporary file that the server passes between an
+        operator and a node.
       type: object
       required:
         - id
@@ -20407,8 +20426,8 @@ components:
           description: Names of variables to delete.
       additionalProperties: false
     UpdateClusterRequest:
-      description: UpdateClusterRequest holds changes to a cluster's scope. Whatever
-        it does not name stays unchanged.
+      description: UpdateClusterRequest holds changes to a cluster's scope. Settings
+        that it does not mention stay unchanged.
       type: object
       properties:
         tier:
@@ -20454,7 +20473,8 @@ components:
           type: array
           items:
             type: string
-          description: Replaces the list. Requires the admin scope.
+          description: Replaces the list of apps that may link to the database. Requires
+            the admin scope.
       additionalProperties: false
     UpdateNodeRequest:
       description: UpdateNodeRequest describes changes to a node. Omitted fields are
@@ -20560,7 +20580,7 @@ components:
         * `trial`: the new version runs but is not yet confirmed
         * `succeeded`: the new version is confirmed
         * `failed`: the agent did not switch
-        * `rolled_back`: the agent switched, and the previous version returned
+        * `rolled_back`: the agent switched, then reverted to the previous version
       type: string
       enum:
         - pending
