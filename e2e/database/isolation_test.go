@@ -198,10 +198,10 @@ func TestFeaturesFollowTheFirewall(t *testing.T) {
 	waitForIsolationError(t, b.Testbed, "iptables failed")
 	_, err := cluster.Call(b.Server, api.CreateDatabase, api.CreateDatabaseRequest{Name: "shop", Version: b.Version})
 	if e, ok := errors.AsType[*api.Error](err); !ok || e.Status != http.StatusServiceUnavailable ||
-		!strings.Contains(e.Detail, api.FeatureManagedDatabases) {
+		!strings.Contains(e.Detail, "does not offer managed databases") {
 		t.Errorf("create database: %v, want status 503 and the missing feature", err)
 	}
-	b.BeckonFails(api.FeatureManagedDatabases, "db", "create", "shop")
+	b.BeckonFails("does not offer managed databases", "db", "create", "shop")
 	for _, out := range []string{b.Beckon("node", "show", b.Node.Name), doctor()} {
 		if !strings.Contains(out, "unavailable: iptables failed") {
 			t.Errorf("output lacks the reason:\n%s", out)
