@@ -18,8 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 )
 
-// BenchmarkIdleAgent measures an idle agent with a Docker engine, without
-// containers and with 50. The figures are sums over the agent and its launcher.
+// BenchmarkIdleAgent measures an idle agent with a Docker engine, first with
+// no containers and then with 50. The figures are sums over the agent and its launcher.
 // The baseline is a process that only keeps a TLS connection open.
 func BenchmarkIdleAgent(b *testing.B) {
 	baseline := startBaselineAgent(b, startServer(b, sqlite))

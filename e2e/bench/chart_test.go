@@ -16,8 +16,8 @@ type chart struct {
 }
 
 var charts = []chart{
-	{"cpu", "Server CPU at rest", []string{pacedCPU}, true},
-	{"memory", "Server memory", []string{pacedMemory}, true},
+	{"cpu", "Idle server CPU", []string{idleCPU}, true},
+	{"memory", "Server memory", []string{idleMemory}, true},
 	{"operations", "Server CPU per node", []string{"Rollout: CPU per node", "Batch: CPU per node"}, false},
 	{"lists", "Response time", []string{nodeListPage, statusPage}, false},
 }

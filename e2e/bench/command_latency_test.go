@@ -54,10 +54,10 @@ func BenchmarkCommandLatency(b *testing.B) {
 		beckon := a.ackLatencies(b, sent)
 		add := func(p int, target float64) {
 			results.add(b, result{
-				name: fmt.Sprintf("POST until the agent holds the command, p%d", p),
+				name: fmt.Sprintf("Command latency from POST to ack, p%d", p),
 				unit: "ms", metric: fmt.Sprintf("p%d-ms", p), target: target,
 				value: percentile(beckon, p), baseline: percentile(baseline, p),
-				baselineName: "Its 3 round trips and 4 commits",
+				baselineName: "Minimal server and agent (3 round trips, 4 commits)",
 			})
 		}
 		add(50, 2)

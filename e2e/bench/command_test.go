@@ -15,7 +15,7 @@ import (
 // BenchmarkCommand measures commands that are queued, delivered, acked and
 // completed, with each step committed before its response. Each has an
 // idempotency key and notifies an open stream. The baseline serves the same four
-// requests, commits the same rows and makes two signatures; it has no streams.
+// requests, commits the same rows and computes two signatures; it has no streams.
 func BenchmarkCommand(b *testing.B) {
 	forEachBackend(b, func(b *testing.B, db backend) {
 		minimal, minimalNodes := startCommandBaseline(b, db, workers)
@@ -38,7 +38,7 @@ func BenchmarkCommand(b *testing.B) {
 			baseline.saturate(b, minimal, func(i int) error { return toMinimal[i].runCommand(b.Context()) })
 			beckon.saturate(b, s, func(i int) error { return toServer[i].runCommand(b.Context()) })
 		}
-		const baselineName = "Its rows, 4 requests and 2 signatures"
+		const baselineName = "Minimal server (same rows, 4 requests, 2 signatures)"
 		results.add(b,
 			result{
 				name: "CPU per durable command", unit: "µs", metric: "cpu-µs/command", target: 3,

@@ -178,8 +178,8 @@ Not measured.
 		{Benchmark: "Command/SQLite", Name: "Command", Unit: "µs", Value: 900, Baseline: 100, Ratio: 9, Target: 3},
 		{Benchmark: "Heartbeat/SQLite", Name: "Heartbeat", Unit: "µs", Value: 90, Baseline: 30, Ratio: 3, Target: 2.5},
 		{Benchmark: "CommandLatency/SQLite", Name: "Latency", Value: 1, Ratio: 1, Target: 2},
-		{Benchmark: "Fleet/nodes=100", Name: pacedMemory, Nodes: 100, Unit: "MiB", Value: 40},
-		{Benchmark: "Fleet/nodes=10000", Name: pacedMemory, Nodes: 10_000, Unit: "MiB", Value: 1200},
+		{Benchmark: "Fleet/nodes=100", Name: idleMemory, Nodes: 100, Unit: "MiB", Value: 40},
+		{Benchmark: "Fleet/nodes=10000", Name: idleMemory, Nodes: 10_000, Unit: "MiB", Value: 1200},
 	}, {
 		{Benchmark: "Command/SQLite", Name: "Command", Unit: "µs", Value: 200, Baseline: 100, Ratio: 2, Target: 3},
 	}}

@@ -15,7 +15,7 @@ import (
 const maxConnections = 19_000
 
 // BenchmarkFleet measures a server with each of the fleet sizes. The measurements
-// of a size share one fleet, whose nodes each run one app. Measurements without
+// of each size share one fleet, whose nodes each run one app. Measurements without
 // a baseline server are compared with a smaller fleet, so their ideal ratio is 1.
 func BenchmarkFleet(b *testing.B) {
 	forEachBackend(b, func(b *testing.B, db backend) {
@@ -25,12 +25,12 @@ func BenchmarkFleet(b *testing.B) {
 			nodes := s.join(b, m.current.nodes)
 			// If the server and the baseline together would exceed maxConnections,
 			// measure the baseline first, by itself.
-			var baseline *pacedSample
+			var baseline *idleSample
 			if 2*len(nodes) > maxConnections {
-				b.Run("PacedBaseline", func(b *testing.B) { baseline = measurePaced(startNoopFleet(b, s, nodes))[0] })
+				b.Run("IdleBaseline", func(b *testing.B) { baseline = measureIdle(startNoopFleet(b, s, nodes))[0] })
 			}
 			m.fleet = startFleet(b, s, nodes, emptyRSS)
-			m.run("Paced", func() { m.paced(nodes, baseline) })
+			m.run("Idle", func() { m.idle(nodes, baseline) })
 			m.run("Lists", m.lists)
 			m.run("Rollout", m.rollout)
 			m.run("Restart", m.restart)
@@ -49,7 +49,8 @@ func BenchmarkGatedRollout(b *testing.B) {
 			s := startServer(b, sqlite)
 			m.fleet = startFleet(b, s, s.join(b, m.current.nodes), 0)
 			m.ensureDeployed()
-			// The other writes would inflate the small fleet's CPU time per node.
+			// Send fewer latency probe writes in the smaller fleet, where they would
+			// inflate the CPU time per node.
 			m.writeInterval = 100 * time.Millisecond * time.Duration(slices.Max(config.fleetSizes)/len(m.agents))
 			m.operation("Gated rollout", 1.3, time.Now(), func() { m.deploy(api.RolloutPolicy{}.WithDefaults()) })
 		})
@@ -83,7 +84,7 @@ type fleetBenchmark struct {
 	*fleet
 	current, previous, smallest fleetResults
 	isLargest                   bool
-	writeInterval               time.Duration // between the unrelated writes during an operation
+	writeInterval               time.Duration // between the latency probe writes during an operation
 }
 
 // add records results. A result that has no baseline is compared with the same result
@@ -106,20 +107,20 @@ func startNoopFleet(b *testing.B, s *server, nodes []node) *fleet {
 	return startFleet(b, noop, nodes, noop.rss(b))
 }
 
-// pacedSample is the cost of a paced fleet: an idle fleet whose agents send only their
-// periodic requests, at the normal intervals.
-type pacedSample struct {
+// idleSample is the cost of an idle fleet, whose agents send only their periodic
+// requests.
+type idleSample struct {
 	usage
 	rss, rssPerNode float64 // mean over the window, in bytes
 }
 
-// measurePaced measures the fleets over the same window.
-func measurePaced(fleets ...*fleet) (samples []*pacedSample) {
+// measureIdle measures the fleets over the same window.
+func measureIdle(fleets ...*fleet) (samples []*idleSample) {
 	time.Sleep(heartbeatInterval) // let the work caused by the setup finish
 	var stops []func() usage
 	var heartbeats []int64
 	for _, f := range fleets {
-		samples, heartbeats = append(samples, &pacedSample{}), append(heartbeats, f.stats.heartbeats.Load())
+		samples, heartbeats = append(samples, &idleSample{}), append(heartbeats, f.stats.heartbeats.Load())
 		stops = append(stops, f.measure(f.b))
 	}
 	const readings = 10
@@ -142,25 +143,25 @@ func measurePaced(fleets ...*fleet) (samples []*pacedSample) {
 	return samples
 }
 
-// paced compares an idle fleet with the same nodes on a no-op server. It measures both
+// idle compares an idle fleet with the same nodes on a no-op server. It measures both
 // at once if that stays within maxConnections, and otherwise uses baseline.
-func (m *fleetBenchmark) paced(nodes []node, baseline *pacedSample) {
+func (m *fleetBenchmark) idle(nodes []node, baseline *idleSample) {
 	m.ensureDeployed()
 	fleets := []*fleet{m.fleet}
 	if 2*len(nodes) <= maxConnections {
 		fleets = append(fleets, startNoopFleet(m.b, m.server, nodes))
 	} else if baseline == nil {
-		m.b.Fatal("a fleet of this size also needs PacedBaseline to be selected")
+		m.b.Fatal("a fleet of this size also needs IdleBaseline to be selected")
 	}
-	samples := measurePaced(fleets...)
+	samples := measureIdle(fleets...)
 	if len(samples) > 1 {
 		baseline = samples[1]
 	}
 	s := samples[0]
-	const noop, stream = "Paced no-op server", "Bare mTLS stream"
+	const noop, stream = "No-op server", "Bare mTLS stream"
 	m.add(fleetResults{},
 		result{
-			name: pacedCPU, unit: "% of a core", metric: "cpu-%", target: 3,
+			name: idleCPU, unit: "% of a core", metric: "cpu-%", target: 3,
 			value: s.percent(s.cpu), baseline: baseline.percent(baseline.cpu), baselineName: noop,
 		},
 		result{
@@ -168,12 +169,12 @@ func (m *fleetBenchmark) paced(nodes []node, baseline *pacedSample) {
 			value: s.rssPerNode / 1024, baseline: baseline.rssPerNode / 1024, baselineName: stream,
 		},
 		result{
-			name: pacedMemory, unit: "MiB", metric: "rss-MiB",
+			name: idleMemory, unit: "MiB", metric: "rss-MiB",
 			value: s.rss / (1 << 20), baseline: baseline.rss / (1 << 20), baselineName: stream,
 		})
 	if m.postgres.url != "" {
 		m.add(fleetResults{}, result{
-			name: "PostgreSQL CPU of a paced fleet", unit: "% of a core", metric: "postgres-cpu-%",
+			name: "PostgreSQL CPU of an idle fleet", unit: "% of a core", metric: "postgres-cpu-%",
 			value: s.percent(s.postgresCPU),
 		})
 	}
@@ -240,7 +241,7 @@ func (m *fleetBenchmark) operation(name string, cpuTarget float64, since time.Ti
 		},
 		result{name: name + ": duration", unit: "s", metric: "s", value: u.elapsed.Seconds()},
 		result{name: name + ": peak memory", unit: "MiB", metric: "peak-MiB", value: peakMiB(m.b, m.pid)},
-		result{name: name + ": longest wait of another write", unit: "ms", metric: "write-ms", value: millis(longestWrite)})
+		result{name: name + ": highest probe write latency", unit: "ms", metric: "write-ms", value: millis(longestWrite)})
 	if m.postgres.url != "" {
 		m.add(m.previous, result{
 			name: name + ": PostgreSQL CPU per node", unit: "ms", metric: "postgres-cpu-ms/node",

@@ -121,7 +121,7 @@ func (f *fleet) measureFlood(name string, send floodSender) {
 		result{name: name + ": server CPU", unit: "% of a core", metric: "cpu-%", value: u.percent(u.cpu)},
 		result{name: name + ": another node's request (median)", unit: "ms", metric: "p50-ms", value: percentile(fetches, 50)},
 		result{name: name + ": another node's request (longest)", unit: "ms", metric: "max-ms", value: percentile(fetches, 100)},
-		result{name: name + ": longest wait of another write", unit: "ms", metric: "write-ms", value: millis(longestWrite)})
+		result{name: name + ": highest probe write latency", unit: "ms", metric: "write-ms", value: millis(longestWrite)})
 	if shed, failed = f.stats.shed.Load()-shed, f.stats.failed.Load()-failed; shed+failed > 0 {
 		f.b.Errorf("%d requests of other nodes were shed and %d failed, want none (last error: %v)",
 			shed, failed, f.lastError())

@@ -76,7 +76,8 @@ func startWireGuardGo(b *testing.B, first, second *testbed.MeshNode) string {
 	for i, n := range nodes {
 		dir := b.TempDir() // makes the control socket reachable from outside the machine
 		n.RunOnNode("ln -s " + dir + " /run/wireguard")
-		// Linux shares CPU time by session, and the mesh's process has its own.
+		// Linux divides CPU time between sessions (autogroup). The agent's WireGuard
+		// process runs in its own session, so the baseline must too.
 		n.StartOnNode("exec setsid " + binaries.path(b, "wireguard-go") + " --foreground wg0")
 		var conn net.Conn
 		wait.For(b, "wireguard-go", func() (err error) {

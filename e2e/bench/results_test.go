@@ -17,8 +17,8 @@ const idleClientBaseline = "Client with one idle TLS connection"
 
 // Names of the results that the charts show.
 const (
-	pacedCPU     = "CPU of a paced fleet with metrics history"
-	pacedMemory  = "Server memory"
+	idleCPU      = "CPU of an idle fleet with metrics history"
+	idleMemory   = "Server memory"
 	nodeListPage = "Node list page"
 	statusPage   = "Status"
 	afterChange  = ", after a change"
@@ -39,7 +39,7 @@ type result struct {
 
 // record is a result as it is printed and stored.
 type record struct {
-	Benchmark    string  `json:"benchmark"` // such as Fleet/SQLite/nodes=100/Paced
+	Benchmark    string  `json:"benchmark"` // such as Fleet/SQLite/nodes=100/Idle
 	Name         string  `json:"name"`
 	Nodes        int     `json:"nodes,omitempty"`
 	Unit         string  `json:"unit,omitempty"`

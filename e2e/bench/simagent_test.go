@@ -72,7 +72,8 @@ func newSimulatedAgent(n node, s *server, stats *agentStats, index, fleetSize in
 }
 
 // heartbeatRequest returns the heartbeat with the given number. As with a real
-// agent, each has health, and every third has a metrics sample.
+// agent, every heartbeat includes a health report, and every third one also includes
+// a metrics sample.
 func (a *simulatedAgent) heartbeatRequest(seq int64, hello bool) api.HeartbeatRequest {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -202,8 +202,9 @@ func (f *fleet) waitForBatch(id string) {
 	}
 }
 
-// maxWriteLatency sends an unrelated write every interval while fn runs, and returns
-// the longest wait for one, including any retries that the server asked for.
+// maxWriteLatency sends a probe write (it creates an operator token) every interval
+// while fn runs. It returns the highest latency, including any retries that the
+// server asked for.
 func (f *fleet) maxWriteLatency(interval time.Duration, fn func()) (longest time.Duration) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	var wg sync.WaitGroup
@@ -213,10 +214,10 @@ func (f *fleet) maxWriteLatency(interval time.Duration, fn func()) (longest time
 		for ok := true; ok; ok = sleep(ctx, interval) == nil {
 			start := time.Now()
 			_, err := callWithRetry(f.ctx, f.operator, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
-				WriteOptions: writeOptions(0), Name: fmt.Sprint("unrelated-", start.UnixNano()), Scope: api.ScopeRead,
+				WriteOptions: writeOptions(0), Name: fmt.Sprint("probe-", start.UnixNano()), Scope: api.ScopeRead,
 			})
 			if err != nil {
-				f.cancel(fmt.Errorf("unrelated write: %w", err))
+				f.cancel(fmt.Errorf("probe write: %w", err))
 			}
 			longest = max(longest, time.Since(start))
 		}
