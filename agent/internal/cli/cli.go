@@ -21,9 +21,9 @@ func NewApp() *urfave.App {
 		Name:    "beckon-agent",
 		Usage:   "Run and manage the Beckon agent on this machine",
 		Version: version.String(),
-		Description: `The agent connects outward to the server, and opens ports only for ingress and the
-mesh. It stores the node's identity in its state directory, which must persist across
-restarts.`,
+		Description: `The agent connects outward to the server, and opens ports only for ingress (a reverse
+proxy) and the WireGuard mesh. It stores the node's identity in its state directory,
+which must persist across restarts.`,
 		Flags: []urfave.Flag{cmdline.OutputFlag()},
 		Commands: []*urfave.Command{
 			installCommand(),
@@ -71,7 +71,7 @@ func dockerFlag() urfave.Flag {
 func noDatabasesFlag() urfave.Flag {
 	return &urfave.BoolFlag{
 		Name: "no-databases", EnvVars: []string{"BECKON_NO_DATABASES"},
-		Usage: "Do not offer managed databases, for which the agent adds and tests firewall rules",
+		Usage: "Do not host managed databases, and skip the firewall rules that they need",
 	}
 }
 

@@ -54,7 +54,7 @@ cluster was revoked; run "helm upgrade" with a new token to join again.`,
 			},
 			&urfave.IntFlag{
 				Name: "tier", EnvVars: []string{"BECKON_TIER"}, DefaultText: "0",
-				Usage: "Collect nothing above the access `TIER` (0 to 2)",
+				Usage: "Maximum access `TIER`: 0 (cluster identity), 1 (adds infrastructure) or 2 (adds workloads)",
 			},
 			&urfave.StringFlag{
 				Name: "namespace", Value: api.DefaultKubeNamespace, EnvVars: []string{"BECKON_NAMESPACE"},

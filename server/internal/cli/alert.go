@@ -154,7 +154,10 @@ func alertChannelCommand() *urfave.Command {
   generic+https://HOST/PATH
   slack://hook:TEAM-BOT-SECRET@webhook
   ntfy://HOST/TOPIC
-  smtp://USER:PASSWORD@HOST:587/?from=ADDRESS&to=ADDRESS`,
+  smtp://USER:PASSWORD@HOST:587/?from=ADDRESS&to=ADDRESS
+
+For Slack, TEAM, BOT and SECRET are the last three path segments of the incoming
+webhook's URL, https://hooks.slack.com/services/TEAM/BOT/SECRET.`,
 				ArgsUsage: "NAME",
 				Flags:     []urfave.Flag{&urfave.BoolFlag{Name: "url-stdin", Usage: "Read the URL from stdin"}},
 				Action:    channelAction(setAlertChannel),

@@ -95,7 +95,7 @@ func (inv *invocation) reportKeptVolumes(ctx context.Context, app string) {
 	slices.Sort(keys)
 	if keys = slices.Compact(keys); len(keys) > 0 {
 		inv.infof("kept %s: %s", pluralize(len(keys), "volume"), strings.Join(keys, ", "))
-		inv.infof("to delete the data, run: beckon volume remove %s KEY", app)
+		inv.infof("to delete the data, run: beckon volume remove %s VOLUME", app)
 	}
 }
 

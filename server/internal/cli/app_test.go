@@ -273,7 +273,7 @@ func TestAppRestartStopRemove(t *testing.T) {
 		"stop of web: nothing to do: no instances on active nodes (revoked nodes cannot be managed)\n", "")
 	code, out, errOut = f.run("app remove web")
 	checkOutput(t, "remove", code, out, errOut, 0, lines(header, firstRow),
-		lines("kept 1 volume: data", "to delete the data, run: beckon volume remove web KEY"))
+		lines("kept 1 volume: data", "to delete the data, run: beckon volume remove web VOLUME"))
 	if got := strings.Join(f.preferHeaders, " "); strings.Count(got, "wait=3") != 4 {
 		t.Errorf("Prefer headers = %q, want wait=3 four times", got)
 	}

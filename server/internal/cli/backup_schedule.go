@@ -98,7 +98,7 @@ reset to their defaults, except that an existing schedule keeps its passphrase.`
 				Name: "time-zone", Usage: "Interpret --cron in the IANA time `ZONE`", DefaultText: "UTC",
 			},
 			&urfave.StringFlag{Name: "database", Usage: "Back up `DATABASE`"},
-			&urfave.StringFlag{Name: "volume", Usage: "Back up the volume `APP/KEY`, where KEY is its name in the app"},
+			&urfave.StringFlag{Name: "volume", Usage: "Back up an app's volume, given as `APP/VOLUME`"},
 			&urfave.StringFlag{Name: "node", Usage: "Back up the volume on `NODE`, if several nodes have it"},
 			&urfave.BoolFlag{Name: "server", Usage: "Back up the server itself; requires --passphrase-file"},
 			passphraseFlag(),
@@ -134,7 +134,7 @@ func setSchedule(ctx context.Context, inv *invocation) (err error) {
 	case inv.IsSet("node") && !isVolume:
 		return cmdline.Usagef("--node requires --volume")
 	case isVolume && (app == "" || key == ""):
-		return cmdline.Usagef("--volume: invalid value %q (expected APP/KEY)", inv.String("volume"))
+		return cmdline.Usagef("--volume: invalid value %q (expected APP/VOLUME)", inv.String("volume"))
 	case isVolume:
 		if req.VolumeID, err = inv.findVolumeID(ctx, app, key); err != nil {
 			return err

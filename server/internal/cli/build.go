@@ -38,8 +38,9 @@ func buildCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "build",
 		Usage: "Inspect and cancel builds",
-		Description: `"beckon deploy" starts a build if it has to fetch, build or mirror anything. The app
-changes only when the build succeeds. An APP argument means that app's latest build.`,
+		Description: `"beckon deploy" starts a build if it has to fetch a git repository, build an image or
+copy one into the built-in registry (--mirror). The app changes only when the build
+succeeds. An APP argument means that app's latest build.`,
 		Subcommands: []*urfave.Command{
 			builds.commandWithArgs("list", "[APP]"),
 			{Name: "show", Usage: "Show a build and its images", ArgsUsage: "BUILD|APP", Action: apiAction(showBuild)},

@@ -15,11 +15,11 @@ func NewApp() *urfave.App {
 		Name:    "beckon",
 		Usage:   "Deploy and manage software on machines behind NAT and proxies",
 		Version: version.String(),
-		Description: `The server, backup FILE, restore and check commands run on the server host. The
-other commands use the API of the server that you saved with "beckon login". In
-scripts, set BECKON_URL and BECKON_TOKEN instead, and BECKON_CA_SHA256 to trust the
-fleet CA by its fingerprint. Flags override the environment, which overrides the
-current context.`,
+		Description: `Run "beckon server", "beckon backup FILE", "beckon restore" and "beckon check" on the
+server host. The other commands use the API of the server that you saved with
+"beckon login". In scripts, set BECKON_URL and BECKON_TOKEN instead, and
+BECKON_CA_SHA256 to trust the fleet CA by its fingerprint. Flags override the
+environment, which overrides the saved login (the current context).`,
 		Flags: append([]urfave.Flag{cmdline.OutputFlag()}, apiclient.Flags()...),
 		Commands: []*urfave.Command{
 			servercli.Command(serverListCommand()),

@@ -13,7 +13,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-const kubeTierHelp = `Access tiers are read-only:
+const kubeTierHelp = `A cluster's access tier limits what its agent may read. No tier allows writes:
   0  the cluster's UID and version
   1  adds Kubernetes nodes, storage classes and ingress classes
   2  adds namespaces, workloads, pods, services, ingresses and volume claims`
@@ -23,12 +23,16 @@ func clusterCommand() *urfave.Command {
 		Name:  "cluster",
 		Usage: "Inspect connected Kubernetes clusters",
 		Description: `Connect a cluster with "beckon token create --kubernetes". A cluster is also a node,
-so use "beckon node" to approve, label, rename, revoke or remove it.`,
+so use "beckon node" to approve, label, rename, revoke or remove it.
+
+The agent reports an inventory of the cluster's resources. A collector is a group of
+resource kinds, such as workloads, that can be paused. A cluster's scope is its access
+tier, paused collectors and excluded namespaces, which determine what is collected.`,
 		Subcommands: []*urfave.Command{
 			listClustersCommand(),
 			{
 				Name:      "show",
-				Usage:     "Show a cluster's status, scope and collectors",
+				Usage:     "Show a cluster's status and what is collected from it",
 				ArgsUsage: "CLUSTER",
 				Action:    apiAction(showCluster),
 			},

@@ -17,9 +17,9 @@ func updateClusterCommand() *urfave.Command {
 		Description: `Omitted settings are unchanged. The server immediately deletes its copy of the
 resources that are no longer collected. Nothing changes in the cluster itself.
 
-The collectors are nodes, storageclasses, ingressclasses, namespaces, workloads, pods,
-services, ingresses and volumeclaims. To name several collectors or namespaces, repeat
-the option or separate them with commas.
+A collector is a group of resource kinds. The collectors are nodes, storageclasses,
+ingressclasses, namespaces, workloads, pods, services, ingresses and volumeclaims. To
+name several collectors or namespaces, repeat the option or separate them with commas.
 
 ` + kubeTierHelp,
 		ArgsUsage: "CLUSTER",

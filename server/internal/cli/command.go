@@ -18,7 +18,7 @@ func commandCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "command",
 		Usage: "Manage commands queued for nodes",
-		Description: `A command is one operation for one node, such as deploying or restarting an app. The
+		Description: `A command is an instruction for one node, such as to deploy or restart an app. The
 node acknowledges a command before running it. Until then, the command can expire or
 be canceled.`,
 		Subcommands: []*urfave.Command{

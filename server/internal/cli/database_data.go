@@ -51,10 +51,10 @@ func restoreDatabaseCommand() *urfave.Command {
 		Name:  "restore",
 		Usage: "Replace the contents of a database with a backup",
 		Description: `BACKUP is a backup ID, "latest" for the database's newest backup, or OTHER:latest for
-that of another database. Safety backups are never selected as the latest.
+the newest backup of the database OTHER.
 
-The current data is first saved in a safety backup. If the restore fails, the
-database is unchanged.`,
+The current data is first saved in a safety backup, which "latest" never selects. If
+the restore fails, the database is unchanged.`,
 		ArgsUsage: "DATABASE BACKUP",
 		Flags:     destructiveFlags(api.BackupSafety),
 		Action: databaseAction(func(ctx context.Context, inv *invocation, name string) error {

@@ -184,7 +184,7 @@ func TestDatabaseAndBackupUsageErrors(t *testing.T) {
 		"db logs a --tail some":                     "expected a number",
 		"volume backup web data":                    "exists on 2 nodes; specify --node",
 		"backup schedule set s --cron x":            "exactly one of",
-		"backup schedule set s --cron x --volume v": "expected APP/KEY",
+		"backup schedule set s --cron x --volume v": "expected APP/VOLUME",
 		"backup":                  "missing command",
 		"backup status":           `unknown command "status"`,
 		"backup lsit --data data": "write ./lsit",

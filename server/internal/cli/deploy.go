@@ -43,9 +43,9 @@ failures.
 Relative bind mounts are uploaded and stored encrypted, even with --dry-run. To
 exclude files, list them in .beckonignore in the project or mounted directory.
 
-If anything must be fetched, built or mirrored, the deploy starts with a build and
-prints its log. A failed build changes nothing. The build continues if you interrupt
-the command, and counts toward the timeout only if you set --timeout.
+If the deploy must fetch a git repository, or build or mirror an image, it starts with
+a build and prints its log. A failed build changes nothing. The build continues if you
+interrupt the command, and counts toward the timeout only if you set --timeout.
 
 The options listed below from --strategy through --min-ready require --build. Omitted
 options keep their values from the previous deploy, and "" resets a build option. A

@@ -23,7 +23,8 @@ through their connection to the server.`,
 				Usage: "Push a local image to the built-in registry",
 				Description: `Read LOCAL_IMAGE from Docker or Podman, upload any missing layers, and
 print the reference to deploy. REPO[:TAG] defaults to LOCAL_IMAGE without its registry
-host. A token that is limited to an app can push to APP and APP/NAME.`,
+host. A token that is limited to an app, such as shop, can push only to the repository
+with that name and to those below it, such as shop/web.`,
 				ArgsUsage: "LOCAL_IMAGE [REPO[:TAG]]",
 				Flags: []urfave.Flag{&urfave.StringFlag{
 					Name: "input", Aliases: []string{"i"}, Usage: "Read the image from a `FILE` that docker save wrote",

@@ -35,8 +35,8 @@ func operationCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "operation",
 		Usage: "Track long-running database, volume and backup operations",
-		Description: `An operation is one request, such as a restore. It continues on the node when the
-command that started it is detached or interrupted.`,
+		Description: `An operation tracks one request, such as a restore. It continues even if you use
+--detach or interrupt the CLI.`,
 		Subcommands: []*urfave.Command{
 			operations.command(),
 			{

@@ -23,10 +23,10 @@ settings override those set with --all. Agents apply changes immediately or when
 they reconnect; check with "beckon node show NODE".
 
 The --ingress and --acme options configure the reverse proxy of one node, and the --mesh
-options its membership in the WireGuard mesh. Both need tier 3. An empty value restores
-an option's default. If the node is online, the command waits for the outcome and fails
-if the proxy or the mesh is not ready. With a --mesh option, JSON output describes the
-mesh.
+options its membership in the WireGuard mesh. Both need a node at tier 3. An empty value
+restores an option's default. If the node is online, the command waits for the outcome
+and fails if the proxy or the mesh is not ready. With a --mesh option, JSON output
+describes the mesh.
 
 ` + cmdline.TierHelp,
 		ArgsUsage: "[NODE]",
@@ -34,7 +34,7 @@ mesh.
 			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
 			&urfave.BoolFlag{
 				Name:  "reset",
-				Usage: "Clear the existing settings first, except for ingress, the mesh and a cluster's scope",
+				Usage: "Clear the existing settings first, except those for ingress, the mesh and cluster collection",
 			},
 			&urfave.IntFlag{
 				Name:  "tier",

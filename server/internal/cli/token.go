@@ -60,8 +60,8 @@ Only the install command is written to stdout, or the join command if the server
 has no agent release. The token can be used once and cannot be retrieved later.
 
 With --kubernetes, the install command is a Helm command that connects a Kubernetes
-cluster. With --replaces, it upgrades the release of that cluster, whose tier,
-namespace and release name become the defaults.
+cluster. With --replaces NODE, the Helm command upgrades the existing Helm release of
+the cluster NODE, and --tier, --namespace and --release default to that cluster's values.
 
 ` + kubeTierHelp,
 		Flags: append([]urfave.Flag{

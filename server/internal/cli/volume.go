@@ -22,7 +22,7 @@ func volumeCommand() *urfave.Command {
 		request: func(inv *invocation, pageReq api.PageRequest) api.ListVolumesRequest {
 			return api.ListVolumesRequest{PageRequest: pageReq, App: inv.String("app"), Node: inv.String("node")}
 		},
-		header:       "APP | KEY | NODE | SIZE | STATUS | REPORTED | LOCATION",
+		header:       "APP | VOLUME | NODE | SIZE | STATUS | REPORTED | LOCATION",
 		row:          volumeRow,
 		emptyMessage: "no volumes",
 	}
@@ -30,8 +30,8 @@ func volumeCommand() *urfave.Command {
 		Name:  "volume",
 		Usage: "Manage the persistent data of apps",
 		Description: `A volume belongs to one app on one node. It survives deploys, rollbacks and the
-removal of the app. Writable file mounts and the data directories of apps that run
-without containers are listed as volumes too.`,
+removal of the app. Writable relative bind mounts, such as ./data:/data, and the data
+directories of apps that run without containers are listed as volumes too.`,
 		Subcommands: []*urfave.Command{
 			volumes.command(),
 			backupVolumeCommand(),
@@ -40,9 +40,9 @@ without containers are listed as volumes too.`,
 			{
 				Name:  "remove",
 				Usage: "Delete an unused volume and its data",
-				Description: `KEY is the volume's name within the app, as shown by "beckon volume list". If more
-than one node has the volume, --node or --all-nodes is required.`,
-				ArgsUsage: "APP KEY",
+				Description: `VOLUME is the volume's name within the app, as shown by "beckon volume list". If
+more than one node has the volume, --node or --all-nodes is required.`,
+				ArgsUsage: "APP VOLUME",
 				Flags: append([]urfave.Flag{
 					&urfave.StringFlag{Name: "node", Usage: "Delete the volume on `NODE`"},
 					&urfave.BoolFlag{Name: "all-nodes", Usage: "Delete the volume on every node that has it"},
@@ -56,8 +56,8 @@ than one node has the volume, --node or --all-nodes is required.`,
 func volumeBackupsCommand() *urfave.Command {
 	c := backupList("List backups of volumes, newest first", func(inv *invocation) api.SubjectFilter {
 		return api.SubjectFilter{Type: api.SubjectVolume, App: inv.Args().Get(0), Volume: inv.Args().Get(1)}
-	}).commandWithArgs("backups", "[APP] [KEY]")
-	c.Description = `KEY is the volume's name within the app, as shown by "beckon volume list".`
+	}).commandWithArgs("backups", "[APP] [VOLUME]")
+	c.Description = `VOLUME is the volume's name within the app, as shown by "beckon volume list".`
 	return c
 }
 
@@ -109,11 +109,11 @@ func backupVolumeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "backup",
 		Usage: "Back up a volume and copy the backup off its node",
-		Description: `KEY is the volume's name within the app, as shown by "beckon volume list".
+		Description: `VOLUME is the volume's name within the app, as shown by "beckon volume list".
 
 The services that mount the volume are stopped while it is read, and then started
 again. ` + offNodeCopyHelp,
-		ArgsUsage: "APP KEY",
+		ArgsUsage: "APP VOLUME",
 		Flags: append(backupWaitFlags(), liveFlag(),
 			&urfave.StringFlag{Name: "node", Usage: "Back up the volume on `NODE`, if several nodes have it"}),
 		Action: apiAction(func(ctx context.Context, inv *invocation) error {
@@ -150,7 +150,7 @@ volume are stopped during the restore. If it fails, the volume is unchanged.`,
 		Flags: append(destructiveFlags(api.BackupSafety),
 			&urfave.StringFlag{Name: "node", Usage: "Restore on `NODE`"},
 			&urfave.StringFlag{Name: "app", Usage: "Restore into a volume of `APP`"},
-			&urfave.StringFlag{Name: "volume", Usage: "Restore into the volume named `KEY`"}),
+			&urfave.StringFlag{Name: "volume", Usage: "Restore into the app's volume named `VOLUME`"}),
 		Action: apiAction(func(ctx context.Context, inv *invocation) error {
 			if err := inv.confirmSkipBackup(ctx, "replace the contents of the volume"); err != nil {
 				return err

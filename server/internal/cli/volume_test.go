@@ -24,9 +24,9 @@ func TestListVolumes(t *testing.T) {
 	stub(f, api.ListVolumes, page)
 	code, out, errOut := f.run("volume list")
 	checkOutput(t, "volume list", code, out, errOut, 0, lines(
-		"APP  KEY   NODE   SIZE  STATUS  REPORTED  LOCATION",
-		"web  data  web-1  0 B   unused  now       /data",
-		"web  data  web-2  -     in use  now       /data",
+		"APP  VOLUME  NODE   SIZE  STATUS  REPORTED  LOCATION",
+		"web  data    web-1  0 B   unused  now       /data",
+		"web  data    web-2  -     in use  now       /data",
 	), "")
 }
 
