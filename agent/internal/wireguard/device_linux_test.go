@@ -135,7 +135,7 @@ func newPair(t *testing.T, driver Driver) (gateway, client *node, conn net.Conn)
 		return err
 	})
 	defer clientNS.Close()
-	gateway.do(func() error { // BusyBox, in the virtual machine, cannot do this
+	gateway.do(func() error { // uses netlink, because the VM's BusyBox cannot create this veth pair
 		veth := netlink.NewVeth(netlink.NewLinkAttrs())
 		veth.Name, veth.PeerName, veth.PeerNamespace = "eth0", "eth0", netlink.NsFd(clientNS.Fd())
 		return netlink.LinkAdd(veth)

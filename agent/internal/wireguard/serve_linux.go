@@ -22,7 +22,7 @@ import (
 //
 // The process must start as root, and do nothing else. Root is needed to attach to
 // the device, to bind a low port and to enlarge the socket buffers beyond
-// net.core.rmem_max. Serve switches to the user before it loads any keys.
+// net.core.rmem_max. Serve switches to the given user before it loads any keys.
 func Serve(args []string) error {
 	if len(args) != 3 {
 		return errors.New("expected an interface, a directory and a user ID")
@@ -32,7 +32,8 @@ func Serve(args []string) error {
 	if err != nil {
 		return fmt.Errorf("invalid user ID: %w", err)
 	}
-	// Listen first, so that any update that is missing from the file arrives later.
+	// Listen before reading the configuration file. The agent saves each update to the
+	// file and then sends it to the socket, so this process cannot miss one.
 	_ = os.Remove(filepath.Join(dir, socketFile)) // left by a crash, if it exists
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(dir, socketFile)})
 	if err != nil {

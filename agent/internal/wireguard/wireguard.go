@@ -74,7 +74,7 @@ type Peer struct {
 }
 
 // PeerStatus is the current state of a peer. Its endpoint is the source of the last
-// authenticated packet, unless it was set since.
+// authenticated packet, unless the endpoint was configured after that packet.
 type PeerStatus struct {
 	Peer
 	LastHandshake time.Time // zero if there was none

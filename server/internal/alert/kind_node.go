@@ -29,7 +29,8 @@ func checkNode(tx *store.Tx, id string) (f finding, err error) {
 // nodeOffline detects approved nodes that have stopped sending heartbeats.
 type nodeOffline struct{}
 
-// clusterDetail marks the finding of a Kubernetes cluster.
+// clusterDetail is the detail of a finding whose offline node is a Kubernetes cluster.
+// It makes describe suggest a different remedy.
 const clusterDetail = "Kubernetes cluster"
 
 func (nodeOffline) defaults() api.AlertRule {

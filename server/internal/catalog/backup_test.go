@@ -218,7 +218,7 @@ func TestReportCompletesBackupWhoseResultWasLost(t *testing.T) {
 	})
 }
 
-func TestRestoredServerRecoversLaterBackups(t *testing.T) {
+func TestRestoredServerRecoversUnrecordedBackups(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.schedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
 		local := f.succeed(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID

@@ -4,6 +4,8 @@
 // of those commands, and [Service.Run] does everything that follows: copying
 // backups off their nodes, verifying them, running schedules and applying
 // retention. All progress is stored in the database, so any server can continue it.
+//
+// The subject of a backup is the database, volume or server that it was taken of.
 package catalog
 
 import (
@@ -25,7 +27,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// topic wakes the background loops.
+// topic is the nudge topic that wakes the background loops.
 const topic = "backups"
 
 // ServerBackups stores passphrase-encrypted backups of the server itself. A backup

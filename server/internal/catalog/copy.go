@@ -112,7 +112,8 @@ func (o *Observer) uploadEnded(tx *store.Tx, e commandResult) error {
 		retryLater(tx, &r)
 		return recordCopy(tx, r, failure)
 	}
-	// The record of a missing copy is deleted only once it has a replacement.
+	// If an earlier copy went missing from storage, this upload replaces it, so its
+	// transfer record can now be deleted.
 	if err := o.cfg.Transfers.Delete(tx, r.CopyID); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // tombstoneAge is how long the record of a deleted backup is retained after its
-// files are gone. An earlier report or storage scan could otherwise recreate it.
+// files are gone. A stale node report or storage scan could otherwise recreate it.
 const tombstoneAge = 24 * time.Hour
 
 // maxPrunedPerCommand keeps a backup.prune payload small.
@@ -117,7 +117,7 @@ func pruneEnded(tx *store.Tx, e commandResult) error {
 		if r.CommandID != e.commandID {
 			continue
 		}
-		// After a success, the delay applies if the node reports the file again.
+		// Set the retry delay even after a success, in case the node reports the file again.
 		r.CommandID, r.OnNode = "", e.failure != ""
 		retryLater(tx, &r)
 		if err := backuprecord.Save(tx, r); err != nil {

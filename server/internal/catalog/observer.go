@@ -155,7 +155,8 @@ func (o *Observer) backupEnded(tx *store.Tx, e commandResult) error {
 }
 
 func restoreEnded(tx *store.Tx, e commandResult) error {
-	// If the outcome is unknown, the record stays so that a report can complete it.
+	// If the outcome is unknown, retain the safety backup's record, so that a later
+	// report from the node can complete it.
 	var failure string
 	if e.state == api.OperationUnknown {
 		failure = e.failure

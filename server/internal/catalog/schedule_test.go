@@ -171,7 +171,8 @@ func TestServerSchedule(t *testing.T) {
 		equal(t, "state", f.backup(op.BackupID).State, api.BackupFailed)
 		f.storage.down = false
 
-		// A restored server finds its own backup pending, and writes no new one.
+		// In a restored database, the record of the backup that it came from is still
+		// pending. The server completes that record and writes no new backup.
 		f.Exec(t, `UPDATE backups SET state = 'pending', copy_state = 'pending', retry_at = 1 WHERE id = $1`, id)
 		f.pauseAsRestored()
 		f.advance(day)
@@ -180,7 +181,7 @@ func TestServerSchedule(t *testing.T) {
 
 		f.Exec(t, `DELETE FROM backups`)
 		f.check(f.Backups.ScanStorage(f.ctx))
-		equal(t, "kind of a later backup", f.backup(id).Kind, api.BackupRecovered)
+		equal(t, "kind of a backup found in storage without a record", f.backup(id).Kind, api.BackupRecovered)
 
 		values := f.Count(t, `FROM vault`)
 		f.must(f.Backups.DeleteSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"}))

@@ -149,19 +149,19 @@ func (s *Service) workOnServerBackup(ctx context.Context, r backuprecord.Record)
 // original server may be writing that backup under the same name, and only its data
 // matches the time in the name.
 func (s *Service) findWritten(ctx context.Context, r backuprecord.Record) (b api.Backup, err error) {
-	var own bool
+	var startedHere bool // not before a restore
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		own, err = event.HistoryComplete(tx, r.CreatedAt)
+		startedHere, err = event.HistoryComplete(tx, r.CreatedAt)
 		return err
 	})
-	if err != nil || own && r.RetryAt == 0 {
+	if err != nil || startedHere && r.RetryAt == 0 {
 		return b, err
 	}
 	stored, err := s.cfg.ServerBackups.List(ctx)
 	if i := slices.IndexFunc(stored, func(b api.Backup) bool { return b.ID == r.ID }); i >= 0 {
 		return stored[i], nil
 	}
-	if err == nil && !own {
+	if err == nil && !startedHere {
 		err = api.Errorf(api.NotFound,
 			"the backup was started before the server was restored, and is not in backup storage")
 	}

@@ -1,8 +1,8 @@
 // Package compose translates between Compose files and [api.AppSpec].
 //
 // The compose-go library parses, interpolates and merges the files into an
-// untyped model. This package checks the model against the table in keys.go and
-// converts it. See docs/compose.md.
+// untyped tree of maps and lists, which it calls the model. This package checks the
+// model against the table in keys.go and converts it. See docs/compose.md.
 package compose
 
 import (

@@ -135,7 +135,7 @@ func (c *converter) checkTypes(model map[string]any) bool {
 	return len(c.problems) == before
 }
 
-// decode stores a value of the model in target and reports whether it succeeded.
+// decode stores a parsed YAML value in target and reports whether it succeeded.
 // Here and throughout the package, at is the key path to show in messages, such
 // as "services.web.ports".
 func (c *converter) decode(at string, value, target any) bool {

@@ -68,14 +68,14 @@ var keyTable = map[string][]rule{
 		{"privileged devices device_cgroup_rules gpus runtime", honored, needsHostAccess},
 		{
 			"network_mode pid ipc uts cgroup userns_mode", honored,
-			"a namespace outside the app " + needsHostAccess,
+			"sharing a Linux namespace outside the app " + needsHostAccess,
 		},
 		{
 			"cap_add security_opt sysctls oom_score_adj tmpfs ulimits", honored,
-			"relaxing confinement " + needsHostAccess,
+			"a value that weakens isolation " + needsHostAccess,
 		},
 		{"container_name", honored, "must be unique on the node"},
-		{"labels", honored, "a name in the namespace of Beckon or the engine " + needsHostAccess},
+		{"labels", honored, "a reserved prefix, such as `beckon.` or `com.docker.`, " + needsHostAccess},
 		{"cpu_quota cpu_period", honored, "converted to the equivalent `cpus`"},
 		{"pids_limit", honored, "default: 4096; more than 16384 or unlimited " + needsHostAccess},
 		{"stop_grace_period", honored, "rounded up to whole seconds"},
@@ -123,7 +123,11 @@ var keyTable = map[string][]rule{
 	},
 	"services.*.depends_on.*": {
 		{"condition restart", honored, ""},
-		{"required", honored, "an optional service may be disabled, but must not fail"},
+		{
+			"required", honored,
+			"`false` skips a dependency whose profile is not enabled; " +
+				"if an enabled dependency fails, the deploy still fails",
+		},
 	},
 	"services.*.healthcheck": {
 		{"test disable interval timeout retries start_period start_interval", honored, ""},
@@ -306,7 +310,7 @@ func joinKey(parent, key string) string {
 	return parent + "." + key
 }
 
-// asMap returns a value of the model as a mapping, or nil if it is not one.
+// asMap returns a parsed YAML value as a map, or nil if it is not a mapping.
 func asMap(value any) map[string]any {
 	m, _ := value.(map[string]any)
 	return m

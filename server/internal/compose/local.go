@@ -83,7 +83,7 @@ func (c *converter) resolveBindSources() map[string]string {
 	return uploads
 }
 
-// locate returns the local path of a source, or "" if there is nothing to upload.
+// locate returns the local path of a bind mount source, or "" if there is nothing to upload.
 func (c *converter) locate(s localSource, writable bool) (local string, isFile bool) {
 	if s.home {
 		// Home directories hold private or large data, such as ~/.ssh, that
