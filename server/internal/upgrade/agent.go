@@ -14,9 +14,9 @@ import (
 )
 
 // Fetch implements [api.GetUpgrade]. It returns the calling node's signed
-// [api.UpgradeDocument], with a sequence number that exceeds req.After even if the
-// server was restored from a backup. It writes to the database only if the node has
-// an unfinished upgrade request.
+// [api.UpgradeDocument], which contains the version to upgrade to, if any. Its
+// sequence number exceeds req.After even if the server was restored from a backup.
+// Fetch writes to the database only if the node has an unfinished upgrade request.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller := auth.CallerFrom(ctx)
 	s.recordContact(caller)
@@ -34,7 +34,8 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	})
 	if err == nil && current.unfinished() {
 		err = s.cfg.Store.Update(ctx, func(tx *store.Tx) (err error) {
-			// Read the cursor first, so that the agent fetches again after any change.
+			// Read the cursor (the document's change counter) first, so that the
+			// agent fetches again after any change.
 			if err := readCursor(tx); err != nil {
 				return err
 			}
@@ -74,7 +75,7 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 	}
 	n.AgentVersion = cmp.Or(normalize(caller.Version), n.AgentVersion)
 	if _, session := s.cfg.Nodes.Hello(n.ID); session != caller.Session {
-		n.Hello = nil // it describes an earlier agent process
+		n.Hello = nil // the system information is from an earlier agent process
 	}
 	if reason := t.withdrawReason(n); reason != "" {
 		return nil, s.skipAndOfferSlot(tx, r, n.request, reason)
@@ -94,7 +95,7 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 	return &api.DesiredVersion{ID: n.request.id, Version: t.version, Binaries: t.binaries}, nil
 }
 
-// withdrawReason returns why the request of n must be withdrawn, or "".
+// withdrawReason returns why the request of n must be canceled, or "".
 func (t target) withdrawReason(n nodeInfo) string {
 	if n.request.delivered {
 		return t.obsoleteReason(n)
@@ -122,7 +123,7 @@ func (s *Service) Report(ctx context.Context, report api.UpgradeReport) (api.Upg
 		if !supersedes(state, req.state) || state == req.state && message == req.message {
 			return nil
 		}
-		if !req.delivered { // a restore reset it
+		if !req.delivered { // a server restore cleared the flag
 			if _, err := tx.Exec(`UPDATE node_upgrades SET delivered = TRUE`+whereUnchanged, req.key()...); err != nil {
 				return fmt.Errorf("update upgrade request: %w", err)
 			}

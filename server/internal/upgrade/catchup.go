@@ -10,7 +10,8 @@ import (
 )
 
 // A completed rollout has no batches, but still has requests for the nodes that were
-// offline. The server applies max_parallel to those requests when agents fetch them.
+// offline. The server applies max_parallel to those requests when agents fetch them:
+// there are max_parallel slots, and each upgrade in progress occupies one.
 
 // freeSlots returns how many more nodes may begin the upgrade of r, which has completed.
 func freeSlots(tx *store.Tx, r rollout.Rollout) (int, error) {
@@ -26,9 +27,9 @@ func freeSlots(tx *store.Tx, r rollout.Rollout) (int, error) {
 	return max(0, r.MaxParallel()-busy), nil
 }
 
-// offerSlots makes one waiting node per free slot fetch its document again, if the
-// rollout has completed. If that node does not fetch it, another node takes the slot
-// at its next periodic fetch.
+// offerSlots notifies one waiting node per free slot to fetch its upgrade request, if
+// the rollout has completed. If that node does not fetch its request, another node
+// takes the slot at its next periodic fetch.
 func (s *Service) offerSlots(tx *store.Tx, rolloutID string) error {
 	r, err := rollout.Get(tx, rolloutID)
 	if err != nil || r.State != api.RolloutCompleted {

@@ -15,8 +15,9 @@ type Driver struct{ s *Service }
 // Driver returns the driver of agent rollouts.
 func (s *Service) Driver() Driver { return Driver{s} }
 
-// Start issues a request to each node that can upgrade now. It does so even if the
-// node seems to run the version already, because only the agent can confirm that.
+// Start issues an upgrade request to each node that can upgrade now. It does so even
+// if the node seems to run the version already, because only the agent can confirm
+// that.
 func (d Driver) Start(tx *store.Tx, r rollout.Rollout, nodeIDs []string) (members []rollout.Member, err error) {
 	t, err := loadTarget(tx, r)
 	if err != nil {
@@ -72,7 +73,7 @@ func (d Driver) Resume(tx *store.Tx, r *rollout.Rollout, skipFailed bool) error 
 	return err
 }
 
-// Cancel withdraws the requests that no agent has fetched.
+// Cancel deletes the upgrade requests that no agent has fetched.
 func (d Driver) Cancel(tx *store.Tx, r rollout.Rollout) error {
 	return d.s.skipUndelivered(tx, r, "the upgrade was canceled")
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// fixture is a server with the releases 1.0.0, 2.0.0 and 3.0.0 for linux/amd64, and
+// fixture is a server with agent versions 1.0.0, 2.0.0 and 3.0.0 for linux/amd64, and
 // nodes that run 1.0.0. Its methods take lists of nodes as space-separated names.
 type fixture struct {
 	*servertest.Fleet
@@ -33,7 +33,7 @@ type agent struct {
 	*servertest.Agent
 	version  string
 	protocol int
-	hello    api.Hello
+	hello    api.Hello // system information, sent with each heartbeat
 	offline  bool
 }
 
@@ -45,7 +45,7 @@ func eachDB(t *testing.T, nodes string, test func(*fixture)) {
 
 func newFixture(t *testing.T, fleet *servertest.Fleet, nodes string) *fixture {
 	f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t), agents: map[string]*agent{}}
-	// Long intervals let tests pass hours in a few steps.
+	// Long intervals let tests advance the clock by hours in a few steps.
 	f.Reconfigure(func(c *wiring.Config) { c.HeartbeatInterval = 2 * time.Minute })
 	for _, version := range []string{"1.0.0", "2.0.0", "3.0.0"} {
 		f.AddRelease(t, version, "amd64")
@@ -91,6 +91,8 @@ func (f *fixture) caller(name string) context.Context {
 		auth.Caller{Node: a.ID, Protocol: a.protocol, Version: a.version, Session: a.Session})
 }
 
+// heartbeat sends a node's heartbeat and returns its cursors: counters that change
+// when the agent has something new to fetch.
 func (f *fixture) heartbeat(name string) api.Cursors {
 	f.t.Helper()
 	res, err := f.Heartbeats.Heartbeat(f.caller(name), api.HeartbeatRequest{Hello: new(f.agents[name].hello)})

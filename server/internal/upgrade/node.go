@@ -17,13 +17,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A nodeInfo describes a node and its upgrade request. Tier is the effective tier.
-// Presence is unknown only while nodes reconnect to a restarted server, and Hello is
-// nil until the node has reconnected.
+// A nodeInfo describes a node and its upgrade request. In the embedded Node:
+//   - Tier is the privilege level in effect, after any limit set on the server.
+//   - Presence is unknown only while nodes reconnect to a restarted server.
+//   - Hello, the system information that the agent reports, is nil until the node
+//     has reconnected.
 type nodeInfo struct {
 	api.Node
 	request  request // the zero value if there is none
-	outdated bool    // the agent is online, but only polls because its protocol is unsupported
+	outdated bool    // the agent is online, but its protocol version is unsupported; see upgradeCheck
 }
 
 // busy reports whether the agent is working on a request.
@@ -37,54 +39,55 @@ func (n nodeInfo) nextVersion() string {
 	return ""
 }
 
-// A poll is an HTTP request from an agent whose heartbeats are rejected with 426
-// Upgrade Required. It is the only sign that such a node can be upgraded.
-type poll struct {
+// An upgradeCheck is a call to an upgrade endpoint by an outdated agent, meaning an
+// agent whose protocol version is unsupported. The server rejects its heartbeats
+// with 426 Upgrade Required, so these calls are the only sign that it is online.
+type upgradeCheck struct {
 	at      time.Time
 	version string
 }
 
-// pollTTL is how long a poll shows that a node is online. It allows for one missed
-// poll at the slowest interval.
-const pollTTL = 11 * time.Minute
+// checkTTL is how long a node counts as online after an [upgradeCheck]. It allows for
+// one missed check at the longest interval between checks.
+const checkTTL = 11 * time.Minute
 
-// pollTopic is the bus topic of polls. The payload is the node ID, followed by a
-// space and the agent's version unless the agent is no longer outdated. A server
-// that misses a message catches up at the next poll, as it does after a restart.
-const pollTopic = "upgrade-poll"
+// checkTopic is the bus topic on which servers share upgrade checks. The payload is
+// "NODE_ID VERSION" for an outdated agent, or "NODE_ID" if the agent is no longer
+// outdated. A server that misses a message or restarts catches up at the next check.
+const checkTopic = "upgrade-poll"
 
-// recordContact records an agent's HTTP request as a poll on all servers, or clears
-// the node's poll if the agent's protocol is supported.
+// recordContact records an agent's call as an [upgradeCheck] on all servers. If the
+// agent's protocol is supported, it deletes the node's last check instead.
 func (s *Service) recordContact(c auth.Caller) {
 	message := c.Node
 	if c.Protocol < s.cfg.Protocol.Min || c.Protocol > s.cfg.Protocol.Max {
 		message += " " + c.Version
 	}
-	if s.applyPoll(message) {
-		s.cfg.Store.Bus().Publish(pollTopic, message)
+	if s.applyCheck(message) {
+		s.cfg.Store.Bus().Publish(checkTopic, message)
 	}
 }
 
-// applyPoll applies a message of [pollTopic] and reports whether it had an effect.
-func (s *Service) applyPoll(message string) (changed bool) {
+// applyCheck applies a message of [checkTopic] and reports whether it had an effect.
+func (s *Service) applyCheck(message string) (changed bool) {
 	nodeID, version, outdated := strings.Cut(message, " ")
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, known := s.polls[nodeID]
+	_, known := s.upgradeChecks[nodeID]
 	if outdated {
-		s.polls[nodeID] = poll{s.cfg.Clock(), version}
+		s.upgradeChecks[nodeID] = upgradeCheck{s.cfg.Clock(), version}
 	} else {
-		delete(s.polls, nodeID)
+		delete(s.upgradeChecks, nodeID)
 	}
 	return outdated || known
 }
 
-// lastPoll returns a node's latest poll, unless it has expired.
-func (s *Service) lastPoll(nodeID string, now time.Time) (poll, bool) {
+// lastCheck returns a node's latest upgrade check, unless it has expired.
+func (s *Service) lastCheck(nodeID string, now time.Time) (upgradeCheck, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p, ok := s.polls[nodeID]
-	return p, ok && now.Sub(p.at).Abs() < pollTTL
+	check, ok := s.upgradeChecks[nodeID]
+	return check, ok && now.Sub(check.at).Abs() < checkTTL
 }
 
 func (s *Service) newNodeInfo(stored api.Node, req request, now time.Time) nodeInfo {
@@ -95,10 +98,10 @@ func (s *Service) newNodeInfo(stored api.Node, req request, now time.Time) nodeI
 	if stored.Hello != nil {
 		n.OS, n.Arch = cmp.Or(stored.Hello.OS, stored.OS), cmp.Or(stored.Hello.Arch, stored.Arch)
 	}
-	switch p, ok := s.lastPoll(stored.ID, now); {
-	case ok && (stored.LastSeenAt == nil || !p.at.Before(*stored.LastSeenAt)):
-		n.outdated, n.Presence, n.LastSeenAt, n.Hello = true, api.Online, &p.at, nil
-		n.AgentVersion = cmp.Or(p.version, stored.AgentVersion)
+	switch check, ok := s.lastCheck(stored.ID, now); {
+	case ok && (stored.LastSeenAt == nil || !check.at.Before(*stored.LastSeenAt)):
+		n.outdated, n.Presence, n.LastSeenAt, n.Hello = true, api.Online, &check.at, nil
+		n.AgentVersion = cmp.Or(check.version, stored.AgentVersion)
 	case stored.LastSeenAt == nil:
 		n.Presence = api.Offline
 	}
@@ -115,8 +118,8 @@ func (s *Service) loadNode(tx *store.Tx, nodeID string) (nodeInfo, error) {
 	return s.newNodeInfo(stored, req, tx.Now), err
 }
 
-// selectNodes returns the nodes that sel names and the active nodes that it matches,
-// sorted by name.
+// selectNodes returns the nodes that sel lists explicitly, whatever their status, and
+// the active nodes that it matches, sorted by name.
 func (s *Service) selectNodes(tx *store.Tx, sel api.NodeSelector) (nodes []nodeInfo, err error) {
 	if sel, err = node.ResolveSelector(tx, sel); err != nil {
 		return nil, err
@@ -139,8 +142,8 @@ func (s *Service) selectNodes(tx *store.Tx, sel api.NodeSelector) (nodes []nodeI
 	return nodes, err
 }
 
-// loadTarget returns the target of a rollout. It has no binaries if the release no
-// longer exists.
+// loadTarget returns the agent version that a rollout installs. The result has no
+// binaries if that version is no longer on the server.
 func loadTarget(tx *store.Tx, r rollout.Rollout) (t target, err error) {
 	if err := json.Unmarshal(r.Params, &t.params); err != nil {
 		return t, fmt.Errorf("decode settings of rollout %s: %w", r.ID, err)

@@ -12,14 +12,14 @@ import (
 
 // params holds the settings of an agent rollout.
 type params struct {
-	// DowngradeFrom lists the versions newer than the target that the selected nodes
-	// ran, or were upgrading to, when the operator started the rollout. A node with any
-	// other newer version got it later, by hand or after the backup that the rollout
-	// was restored from, so the operator did not ask to downgrade it.
+	// DowngradeFrom lists the newer versions that the rollout may replace: those that
+	// the selected nodes ran, or were upgrading to, when the operator started it. Any
+	// other newer version was installed later, either by hand or by an upgrade that a
+	// server restore erased from the database. The operator did not ask to replace it.
 	DowngradeFrom []string `json:"downgrade_from,omitempty"`
 }
 
-// A target is the release that a rollout installs.
+// A target is the release (agent version and binaries) that a rollout installs.
 type target struct {
 	version  string
 	binaries []api.AgentBinary
@@ -58,7 +58,7 @@ func (t target) skipReason(n nodeInfo) string {
 	hasBinary := slices.ContainsFunc(t.binaries, func(b api.AgentBinary) bool {
 		return b.Platform() == platform
 	})
-	switch hello := n.Hello; {
+	switch hello := n.Hello; { // the system information that the agent reports
 	case hello != nil && hello.Installation != nil && hello.Installation.UpgradesDisabled != "":
 		return hello.Installation.UpgradesDisabled
 	case hello != nil && !slices.Contains(hello.Capabilities, api.CapabilityUpgrade):
@@ -72,7 +72,8 @@ func (t target) skipReason(n nodeInfo) string {
 }
 
 // upToDate reports whether n runs the target and will keep it. The version that a
-// node last reported is not proof during a trial or just after a failed one.
+// node last reported is not proof, because the agent runs a new version for a trial
+// period and rolls back if the trial fails.
 func (t target) upToDate(n nodeInfo) bool {
 	unconfirmed := n.request.version == t.version && n.request.delivered &&
 		n.request.state != api.UpgradeSucceeded
@@ -83,8 +84,8 @@ func (t target) upToDate(n nodeInfo) bool {
 type plan struct {
 	target
 	selected []nodeInfo
-	first    []string // can start at once
-	last     []string // would be slow to start, so they should not be the canary
+	first    []string // can start immediately
+	last     []string // would be slow to start, so they should not be in the first batch
 	offline  []string
 	skipped  []api.RolloutNode
 	current  int // already up to date

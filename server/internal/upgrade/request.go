@@ -12,7 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A request asks a node to run a version. Its ID is its task ID in the rollout.
+// A request asks a node to run an agent version. The rollout stores the request's ID
+// as the node's task ID.
 type request struct {
 	id, nodeID, rolloutID string
 	version               string
@@ -24,7 +25,7 @@ type request struct {
 
 func (r request) unfinished() bool { return r.id != "" && !r.state.Terminal() }
 
-// isUnfinished is an SQL condition for the requests that have no outcome. The table
+// isUnfinished is an SQL condition for the requests that have not finished. The table
 // node_upgrades must have the alias u.
 const isUnfinished = `u.state IN ('pending', 'downloading', 'waiting', 'trial')`
 
@@ -69,16 +70,16 @@ func (s *Service) issue(tx *store.Tx, r rollout.Rollout, nodeID string) (string,
 	return req.id, s.announce(tx, req, "upgrade_requested", "")
 }
 
-// whereUnchanged matches a request that has not changed since it was read.
-// [request.key] returns its parameters.
+// whereUnchanged is an SQL clause that matches a request only if it has not changed
+// since it was read. [request.key] returns the clause's parameters.
 const whereUnchanged = ` WHERE node_id = $1 AND request_id = $2 AND state = $3 AND delivered = $4`
 
 func (r request) key(more ...any) []any {
 	return append([]any{r.nodeID, r.id, r.state, r.delivered}, more...)
 }
 
-// withdraw deletes a request and reports whether it was unchanged since it was read.
-// The caller updates the rollout.
+// withdraw deletes a request, unless it has changed since it was read, and reports
+// whether it did so. The caller updates the rollout.
 func (s *Service) withdraw(tx *store.Tx, req request, reason string) (bool, error) {
 	deleted, err := tx.ExecAffected(`DELETE FROM node_upgrades`+whereUnchanged, req.key()...)
 	if err != nil {
@@ -175,8 +176,8 @@ func (s *Service) stopCatchUpIfFailing(tx *store.Tx, rolloutID string) error {
 	return s.skipUndelivered(tx, r, reason)
 }
 
-// announce records an event about a request that entered or left the node's
-// document, and notifies the node and the controller.
+// announce records an event about a request that was issued, was withdrawn or has
+// finished, and notifies the node and the rollout controller.
 func (s *Service) announce(tx *store.Tx, req request, kind, detail string) error {
 	e := api.Event{Kind: kind, NodeID: req.nodeID, Subject: req.rolloutID, Message: "agent " + req.version}
 	if detail != "" {

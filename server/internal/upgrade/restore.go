@@ -11,8 +11,9 @@ import (
 )
 
 // ResetAfterRestore discards the progress that a restored database records, so that
-// an operator can withdraw any unfinished request. It also makes every agent fetch
-// its document again, so that it drops any request that the server has no record of.
+// an operator can cancel any unfinished upgrade request. It also makes every agent
+// fetch its request again, so that agents drop requests that the server has no record
+// of.
 func ResetAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		UPDATE node_upgrades AS u SET state = 'pending', message = '', delivered = FALSE WHERE ` + isUnfinished)
@@ -23,12 +24,12 @@ func ResetAfterRestore(tx *store.Tx) error {
 	return err
 }
 
-// FleetResumed releases the requests that were held after a restore, and restarts
-// their timeouts.
+// FleetResumed is called when an operator runs "beckon fleet resume". It lets the
+// requests that were on hold after a restore proceed, and restarts their timeouts.
 func (s *Service) FleetResumed(tx *store.Tx) error {
 	held := isUnfinished + ` AND u.rollout_id IN (SELECT id FROM rollouts WHERE restored)`
 	if _, err := tx.Exec(`UPDATE node_upgrades AS u SET updated_at = $1 WHERE `+held, tx.Now.UnixMilli()); err != nil {
-		return fmt.Errorf("release upgrade requests: %w", err)
+		return fmt.Errorf("resume upgrade requests: %w", err)
 	}
 	ids, err := node.Upgrade.BumpCursors(tx, `id IN (SELECT node_id FROM node_upgrades u WHERE `+held+`)`)
 	tx.AfterCommit(func() {
@@ -51,7 +52,7 @@ func (s *Service) Differences(tx *store.Tx) (items []api.Difference, err error) 
 		return nil, err
 	}
 	listed := map[string]bool{}
-	for _, r := range slices.Backward(rollouts) { // a node belongs to the newest
+	for _, r := range slices.Backward(rollouts) { // list each node only for its newest rollout
 		t, err := loadTarget(tx, r)
 		if err != nil {
 			return nil, err

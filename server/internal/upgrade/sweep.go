@@ -21,11 +21,13 @@ const (
 	progressTimeout = 3 * time.Hour
 )
 
-// Sweep handles the changes that no agent reports: nodes that went offline, returned
-// or were removed, and requests that timed out. It is idempotent.
+// Sweep handles the changes that no agent reports: nodes that went offline,
+// reconnected or were removed, and upgrade requests that timed out. It is idempotent.
 func (s *Service) Sweep(ctx context.Context) error {
 	s.mu.Lock()
-	maps.DeleteFunc(s.polls, func(_ string, p poll) bool { return s.cfg.Clock().Sub(p.at).Abs() >= pollTTL })
+	maps.DeleteFunc(s.upgradeChecks, func(_ string, check upgradeCheck) bool {
+		return s.cfg.Clock().Sub(check.at).Abs() >= checkTTL
+	})
 	s.mu.Unlock()
 
 	if err := s.cfg.Presence.Sync(ctx); err != nil {
@@ -58,15 +60,15 @@ func (s *Service) Sweep(ctx context.Context) error {
 }
 
 // A review examines one request, node or rollout. It returns the change to make in
-// the same transaction, or nil if none is needed. A sweep runs it once to find work
-// without writing, and again to do that work.
+// the same transaction, or nil if none is needed. Sweep runs each review in a read
+// transaction to find work, and again in a write transaction to do that work.
 type review func(*store.Tx) (change func() error, err error)
 
 // dueReviews returns the reviews that lead to a change, and whether a rollout is running.
 func (s *Service) dueReviews(tx *store.Tx) (due []review, running bool, err error) {
 	var reviews []review
-	// Nothing happens to a request that waits for an offline node after its rollout
-	// has completed, or to one that has recently made progress.
+	// Two kinds of request need no review: those that have recently made progress,
+	// and those of a completed rollout that are waiting for an offline node.
 	requests, err := queryRequests(tx, isUnfinished+` AND (
 		u.delivered AND u.updated_at <= $1
 		OR NOT u.delivered AND EXISTS (SELECT 1 FROM rollouts WHERE id = u.rollout_id AND ended_at = 0)
@@ -139,9 +141,10 @@ func (s *Service) reviewRequest(tx *store.Tx, nodeID string) (func() error, erro
 	return nil, nil
 }
 
-// timeoutReason returns why the request of n has failed, or "" if it still has time. Only
-// the server's uptime counts. A node that lost contact after it began counts as a
-// failure rather than as offline, because the new version may be the cause.
+// timeoutReason returns why the request of n has timed out, or "" if it has not.
+// Server downtime does not count toward the timeouts. A node that lost contact after
+// it began the upgrade counts as failed rather than as offline, because the new
+// version may be the cause.
 func (s *Service) timeoutReason(n nodeInfo, r rollout.Rollout, now time.Time) string {
 	stalled := s.cfg.Presence.IdleTime(n.request.updatedAt, now)
 	silent := stalled
@@ -163,7 +166,7 @@ func (s *Service) timeoutReason(n nodeInfo, r rollout.Rollout, now time.Time) st
 }
 
 // offlineCandidates returns the nodes that r lists as offline and that have no
-// request. While r is open, it omits the nodes that are still offline.
+// request. While r is running or paused, it omits the nodes that are still offline.
 func (s *Service) offlineCandidates(tx *store.Tx, r rollout.Rollout) (ids []string, err error) {
 	rows, err := tx.Query(`
 		SELECT n.id, n.online OR n.status <> 'active' FROM rollout_nodes m JOIN nodes n ON n.id = m.node_id
@@ -174,7 +177,7 @@ func (s *Service) offlineCandidates(tx *store.Tx, r rollout.Rollout) (ids []stri
 	_, err = store.Collect(rows, func(row store.Scanner) (id string, err error) {
 		var changed bool
 		err = row.Scan(&id, &changed)
-		if _, polls := s.lastPoll(id, tx.Now); changed || polls || !r.Open() {
+		if _, checkedRecently := s.lastCheck(id, tx.Now); changed || checkedRecently || !r.Open() {
 			ids = append(ids, id)
 		}
 		return id, err
@@ -182,8 +185,9 @@ func (s *Service) offlineCandidates(tx *store.Tx, r rollout.Rollout) (ids []stri
 	return ids, err
 }
 
-// reviewOfflineNode queues a node that has reconnected for a batch. Once the
-// rollout has completed, it instead issues the request, which waits for the node.
+// reviewOfflineNode makes a reconnected node eligible for the rollout's next batches.
+// If the rollout has completed, it instead issues a request, which the node fetches
+// when it is back online.
 func (s *Service) reviewOfflineNode(tx *store.Tx, rolloutID, nodeID string) (func() error, error) {
 	r, t, err := loadUnlessHeld(tx, rolloutID)
 	if err != nil || r.ID == "" {
@@ -234,8 +238,8 @@ func reviewRollout(tx *store.Tx, id string) (func() error, error) {
 	return func() error { return r.SetState(tx, api.RolloutFailed, "no selected node can be upgraded") }, nil
 }
 
-// loadUnlessHeld returns a rollout and its target, or the zero rollout if it is held
-// after a restore.
+// loadUnlessHeld returns a rollout and its target, or the zero rollout if the
+// rollout was restored from a backup and is on hold until "beckon fleet resume".
 func loadUnlessHeld(tx *store.Tx, id string) (rollout.Rollout, target, error) {
 	r, err := rollout.Get(tx, id)
 	if err != nil || r.ID == "" {

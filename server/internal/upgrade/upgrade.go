@@ -1,9 +1,10 @@
 // Package upgrade moves nodes to another version of the agent.
 //
-// An upgrade is a rollout whose task on each node is a request: a desired version
-// that the agent fetches in a signed document and reports on. A node has at most one
-// request. Until the agent fetches it, it can be withdrawn. See PROTOCOL.md, "Agent
-// upgrades".
+// An upgrade is a rollout of a release, which is one agent version and its binaries.
+// The rollout gives each node a request to run that version. The agent fetches the
+// request in a signed upgrade document and then reports its progress. A node has at
+// most one request, which the server can withdraw (cancel) until the agent has
+// fetched it. See PROTOCOL.md, "Agent upgrades".
 package upgrade
 
 import (
@@ -43,18 +44,18 @@ type Config struct {
 type Service struct {
 	cfg Config
 
-	mu    sync.Mutex
-	polls map[string]poll // by node ID
+	mu            sync.Mutex
+	upgradeChecks map[string]upgradeCheck // latest of each outdated agent, by node ID
 }
 
 // New returns a Service.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, polls: map[string]poll{}}
-	cfg.Store.Bus().Subscribe(pollTopic, bus.Handler{Receive: func(message string) { s.applyPoll(message) }})
+	s := &Service{cfg: cfg, upgradeChecks: map[string]upgradeCheck{}}
+	cfg.Store.Bus().Subscribe(checkTopic, bus.Handler{Receive: func(message string) { s.applyCheck(message) }})
 	return s
 }
 
-// wake notifies the controller and waiting operators once tx commits.
+// wake notifies the rollout controller and waiting operators once tx commits.
 func (s *Service) wake(tx *store.Tx) { tx.AfterCommit(func() { s.cfg.Hub.Nudge(rollout.Topic) }) }
 
 // Upgrade implements [api.UpgradeAgents].
@@ -144,9 +145,9 @@ func (s *Service) refreshPlan(tx *store.Tx, p plan) (plan, error) {
 }
 
 // takeOver removes the selected nodes from earlier upgrades, so that each node
-// belongs to the newest one. A request that has begun runs to its outcome. If a node
-// is up to date, its failed request is deleted, because no new request will replace
-// it.
+// belongs to the newest one. A request that an agent has already fetched is left to
+// finish. If a node is up to date, its failed request is deleted, because no new
+// request will replace it.
 func (s *Service) takeOver(tx *store.Tx, p plan) error {
 	earlier, err := rollout.Select(tx, api.RolloutOfAgent, hasWork)
 	if err != nil {
@@ -233,12 +234,13 @@ func (s *Service) startRollout(tx *store.Tx, p plan, policy api.RolloutPolicy) (
 	return r.Describe(tx)
 }
 
-// hasWork matches the rollouts that may still change nodes: the open ones, and
-// completed ones with nodes that were offline.
+// hasWork is an SQL condition for the rollouts that may still change nodes: running
+// or paused ones, and completed ones with nodes that were offline.
 const hasWork = `(ended_at = 0 OR state = 'completed' AND EXISTS (
 	SELECT 1 FROM rollout_nodes m WHERE m.rollout_id = rollouts.id AND m.state = 'offline'))`
 
-// Consumers implements [release.Consumer].
+// Consumers implements [release.Consumer]. It prevents the deletion of a release
+// that an upgrade still needs.
 type Consumers struct{}
 
 // NeedsRelease reports whether a node has yet to upgrade to a version.
@@ -253,8 +255,8 @@ func (Consumers) NeedsRelease(tx *store.Tx, version string) (inUse bool, err err
 	return inUse, nil
 }
 
-// Prune deletes the finished upgrades that exceed the retention limits, except for
-// those that a node's latest request belongs to or that wait for a node.
+// Prune deletes the finished upgrades that exceed the retention limits. It keeps an
+// upgrade that issued a node's latest request or is waiting for an offline node.
 func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 	return rollout.Prune(ctx, s.cfg.Store, retention, api.RolloutOfAgent, `
 		EXISTS (SELECT 1 FROM node_upgrades u WHERE u.rollout_id = o.id)

@@ -29,7 +29,7 @@ func TestUpgradeProceedsInBatches(t *testing.T) {
 		f.check(err)
 		id := res.Rollout.ID
 		if r := res.Rollout; r.Kind != api.RolloutOfAgent || r.AgentVersion != "2.0.0" || r.App != "" {
-			t.Errorf("rollout = %+v, want one of agent 2.0.0", r)
+			t.Errorf("rollout = %+v, want a rollout of agent 2.0.0", r)
 		}
 		f.wantNoRequest("b")
 		document := f.fetch("a")
@@ -38,7 +38,8 @@ func TestUpgradeProceedsInBatches(t *testing.T) {
 		}
 		f.wantContains("binaries", document.Desired.Binaries, "OS:linux Arch:amd64 SHA256:")
 
-		// A heartbeat from the new version is not success.
+		// A heartbeat from the new version does not complete the upgrade, because the
+		// version is still in its trial period.
 		f.agents["a"].version = "2.0.0"
 		f.report("a", document.Desired.ID, api.UpgradeTrial, "first start")
 		f.elapse(time.Minute)
@@ -74,7 +75,7 @@ func TestFailurePausesAndResumeRetries(t *testing.T) {
 		if f.Count(f.t, `FROM audit WHERE target = $1`, id) != 1 {
 			f.t.Error("the automatic pause has no audit entry")
 		}
-		f.elapse(10 * time.Minute) // a new server raises no alerts
+		f.elapse(10 * time.Minute) // a server raises no alerts just after it starts
 		alerts := func() []api.Alert {
 			for range 3 {
 				f.check(f.Alerts.Evaluate(f.ctx))
@@ -121,22 +122,22 @@ func TestUpgradeToRunningVersionClearsFailure(t *testing.T) {
 func TestReports(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "a b")
-		request := f.begin("a", "2.0.0")
-		f.report("c", request, api.UpgradeFailed, "another node's request")
-		f.report("a", request, "unknown", "")
+		requestID := f.begin("a", "2.0.0")
+		f.report("c", requestID, api.UpgradeFailed, "another node's request")
+		f.report("a", requestID, "unknown", "")
 		f.wantUpgrade("a", api.UpgradePending, "")
 
-		f.report("a", request, api.UpgradeSucceeded, "")
+		f.report("a", requestID, api.UpgradeSucceeded, "")
 		f.wantUpgrade("a", api.UpgradeFailed, `runs version "1.0.0"`)
 
 		f.must(f.Controller.ResumeRollout(f.ctx, resume(id)))
-		request = f.succeed("a", "2.0.0")
-		f.report("a", request, api.UpgradeDownloading, "delayed")
-		f.report("a", request, api.UpgradeFailed, "delayed")
+		requestID = f.succeed("a", "2.0.0")
+		f.report("a", requestID, api.UpgradeDownloading, "delayed")
+		f.report("a", requestID, api.UpgradeFailed, "delayed")
 		f.wantUpgrade("a", api.UpgradeSucceeded, "")
 
-		f.report("a", request, api.UpgradeRolledBack, "crash loop")
-		f.report("a", request, api.UpgradeSucceeded, "")
+		f.report("a", requestID, api.UpgradeRolledBack, "crash loop")
+		f.report("a", requestID, api.UpgradeSucceeded, "")
 		f.wantUpgrade("a", api.UpgradeRolledBack, "crash loop")
 		f.want(id, "paused a=failed b=updating")
 	})
@@ -147,23 +148,24 @@ func TestIneligibleNodesAreSkipped(t *testing.T) {
 		f.agents["container"].hello.Installation = &api.Installation{UpgradesDisabled: "pull a new image"}
 		f.agents["old"].hello.Capabilities = nil
 		f.agents["riscv"].hello.Arch = "riscv64"
-		f.join("tier", api.JoinRequest{Tier: new(2)})
+		f.join("tier2", api.JoinRequest{Tier: new(2)})
 		f.tick()
 		res, err := f.Upgrades.Upgrade(f.ctx, request("2.0.0", ""))
 		f.check(err)
 		for _, want := range []string{
 			"pull a new image Count:1 Nodes:[container]", "on the machine Count:1 Nodes:[old]",
-			"no binary for linux/riscv64 Count:1 Nodes:[riscv]", "require tier 3 Count:1 Nodes:[tier]",
+			"no binary for linux/riscv64 Count:1 Nodes:[riscv]", "require tier 3 Count:1 Nodes:[tier2]",
 		} {
 			f.wantContains("skipped", res.Skipped, want)
 		}
 		f.succeed("a", "2.0.0")
-		f.want(res.Rollout.ID, "completed a=succeeded container=skipped old=skipped riscv=skipped tier=skipped")
+		f.want(res.Rollout.ID, "completed a=succeeded container=skipped old=skipped riscv=skipped tier2=skipped")
 		f.wantContains("nodes", f.nodes(res.Rollout.ID), "Message:pull a new image")
 
 		noMatch := api.UpgradeAgentsRequest{Version: "2.0.0", NodeSelector: api.NodeSelector{Labels: api.Labels{"x": "y"}}}
 		for code, req := range map[api.Code]api.UpgradeAgentsRequest{
-			api.NoEligibleNode: request("2.0.0", "old tier"), api.NotFound: request("9.0.0", ""), api.NoNodeMatches: noMatch,
+			api.NoEligibleNode: request("2.0.0", "old tier2"), api.NotFound: request("9.0.0", ""),
+			api.NoNodeMatches: noMatch,
 		} {
 			_, err := f.Upgrades.Upgrade(f.ctx, req)
 			servertest.WantCode(f.t, "Upgrade()", err, code)
@@ -174,7 +176,7 @@ func TestIneligibleNodesAreSkipped(t *testing.T) {
 func TestServerRestartKeepsBatches(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
-		request := f.begin("a", "2.0.0")
+		requestID := f.begin("a", "2.0.0")
 		f.Clock.Advance(time.Hour) // downtime, which does not count toward timeouts
 		f.restart()
 		for _, a := range f.agents {
@@ -183,7 +185,7 @@ func TestServerRestartKeepsBatches(t *testing.T) {
 		f.tick()
 		f.want(id, "running a=updating b=pending c=pending")
 		f.agents["a"].version, f.agents["a"].offline = "2.0.0", false
-		f.report("a", request, api.UpgradeSucceeded, "")
+		f.report("a", requestID, api.UpgradeSucceeded, "")
 		f.want(id, "running a=succeeded b=pending c=pending")
 
 		f.agents["b"].hello.Installation = &api.Installation{UpgradesDisabled: "disabled"}
@@ -229,15 +231,15 @@ func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
 		id := f.upgrade("2.0.0", "")
 		f.succeed("a", "2.0.0")
 		f.want(id, "completed a=succeeded b=offline c=offline")
-		f.elapse(10 * time.Minute) // a new server raises no alerts
+		f.elapse(10 * time.Minute) // a server raises no alerts just after it starts
 		f.reconnect("b")
 		f.reconnect("c")
-		request := f.begin("b", "2.0.0")
-		f.begin("b", "2.0.0") // it keeps its slot
+		requestID := f.begin("b", "2.0.0")
+		f.begin("b", "2.0.0") // b can fetch again, because it already counts toward max_parallel
 		f.wantNoRequest("c")
 
 		waiting := *f.heartbeat("c").Upgrade
-		f.report("b", request, api.UpgradeFailed, "no space left on device")
+		f.report("b", requestID, api.UpgradeFailed, "no space left on device")
 		if *f.heartbeat("c").Upgrade == waiting {
 			f.t.Error("the cursor of the waiting node did not change when a slot became free")
 		}
@@ -277,14 +279,14 @@ func TestRollbacksStopCatchUp(t *testing.T) {
 	})
 }
 
-func TestSilentCanary(t *testing.T) {
+func TestCanaryLosesContact(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
-		f.disconnect("a") // before it fetched the request, so the release is not the cause
+		f.disconnect("a") // before it fetched the request, so the new version is not the cause
 		f.want(id, "running a=offline b=updating c=pending")
 		f.wantNoRequest("a")
 
-		request := f.begin("b", "2.0.0")
+		requestID := f.begin("b", "2.0.0")
 		f.disconnect("b")
 		f.want(id, "running a=offline b=updating c=pending")
 		f.elapse(10 * time.Minute)
@@ -292,7 +294,7 @@ func TestSilentCanary(t *testing.T) {
 		f.wantUpgrade("b", api.UpgradeFailed, "no contact")
 
 		f.agents["b"].version = "2.0.0"
-		f.report("b", request, api.UpgradeSucceeded, "")
+		f.report("b", requestID, api.UpgradeSucceeded, "")
 		f.wantUpgrade("b", api.UpgradeSucceeded, "")
 		f.want(id, "paused a=offline b=failed c=pending")
 	})
@@ -314,6 +316,7 @@ func TestConnectedNodeTimesOut(t *testing.T) {
 	})
 }
 
+// An outdated agent uses a protocol version that the server no longer supports.
 func TestOutdatedAgentCanBeTheCanary(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.disconnect("a b")
@@ -329,7 +332,7 @@ func TestOutdatedAgentCanBeTheCanary(t *testing.T) {
 	})
 }
 
-func TestOutdatedAgentPollsAnotherServer(t *testing.T) {
+func TestOutdatedAgentContactsAnotherServer(t *testing.T) {
 	a, b := servertest.Pair(t)
 	f := newFixture(t, a, "a")
 	f.disconnect("a")
@@ -371,7 +374,7 @@ func TestNodeBelongsToNewestUpgrade(t *testing.T) {
 		f.want(older, "running a=updating b=skipped c=pending")
 		f.want(newer, "running b=updating")
 
-		// Node a finishes its upgrade and is then downgraded. Node c just stays.
+		// Node a finishes its upgrade and is then downgraded. Node c already runs 1.0.0.
 		back := f.upgrade("1.0.0", "a c")
 		f.want(older, "superseded a=skipped b=skipped c=skipped")
 		f.want(back, "running a=pending")
@@ -465,13 +468,13 @@ func TestRolloutPermissions(t *testing.T) {
 		_, pause := f.Controller.PauseRollout(limited, change)
 		_, cancel := f.Controller.CancelRollout(limited, change)
 		for name, err := range map[string]error{"get": get, "nodes": nodes, "pause": pause, "cancel": cancel} {
-			servertest.WantCode(t, name+" with an app's token", err, api.InsufficientScope)
+			servertest.WantCode(t, name+" with a token limited to apps", err, api.InsufficientScope)
 		}
 		if page, err := f.Controller.ListRollouts(limited, api.ListRolloutsRequest{}); err != nil || len(page.Items) > 0 {
-			t.Errorf("ListRollouts() with an app's token = %+v, %v; want none", page.Items, err)
+			t.Errorf("ListRollouts() with a token limited to apps = %+v, %v; want none", page.Items, err)
 		}
 		if page, err := f.Events.List(limited, api.ListEventsRequest{Subject: id}); err != nil || len(page.Items) > 0 {
-			t.Errorf("ListEvents() with an app's token = %+v, %v; want none", page.Items, err)
+			t.Errorf("ListEvents() with a token limited to apps = %+v, %v; want none", page.Items, err)
 		}
 		counts := map[api.RolloutKind]int{}
 		for _, kind := range []api.RolloutKind{api.RolloutOfApp, api.RolloutOfAgent} {
