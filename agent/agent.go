@@ -2,8 +2,8 @@
 //
 // The agent opens all connections to the server. It consists of independent loops
 // that send heartbeats, wait for nudges (change notifications from the server),
-// run commands, report instance state and stream logs. Each loop lives in a
-// package under internal; wire.go connects them.
+// run commands, report the state of containers and processes, and stream logs.
+// Each loop lives in a package under internal; wire.go connects them.
 package agent
 
 import (
@@ -23,7 +23,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// ErrNotJoined is returned when the state directory contains no identity.
+// ErrNotJoined is returned when the state directory contains no identity
+// (node ID and credentials), because the machine has not joined a fleet.
 var ErrNotJoined = state.ErrNotJoined
 
 // Agent runs one node.
@@ -39,7 +40,7 @@ type Agent struct {
 	isolation  *isolation.Manager
 
 	tasks         []loop.Task // started immediately
-	approvedTasks []loop.Task // started once the node is approved
+	approvedTasks []loop.Task // started once the node is approved to join the fleet
 }
 
 // New opens and locks the state directory of a node. The caller must call

@@ -24,7 +24,7 @@ const DefaultStateDir = state.DefaultPath
 
 // Config configures an agent. Only StateDir is required.
 type Config struct {
-	// StateDir holds the node's identity and command journal.
+	// StateDir holds the node's credentials and its journal of commands and results.
 	StateDir string
 	// Version is the agent version reported to the server.
 	Version string
@@ -34,13 +34,14 @@ type Config struct {
 	Tier *int
 	// Docker is the Docker socket URL, such as unix:///var/run/docker.sock.
 	Docker string
-	// Databases lets the node offer managed databases. The agent then installs
-	// firewall rules and runs its own binary, which must be beckon-agent, in
-	// probe containers.
+	// Databases lets the node run PostgreSQL databases that Beckon manages. The
+	// agent then installs firewall rules that isolate their networks. To verify the
+	// isolation, it runs its own binary, which must be beckon-agent, in temporary
+	// containers.
 	Databases bool
 	// Mesh lets the server add the node to the WireGuard mesh. The agent then creates
 	// a network interface and firewall rules, and may run its own binary, which must
-	// be beckon-agent, as the tunnel.
+	// be beckon-agent, as a userspace WireGuard implementation.
 	Mesh bool
 
 	// Proxy is the URL of a forward proxy, or "none". It defaults to HTTPS_PROXY and
@@ -53,18 +54,19 @@ type Config struct {
 	// ProxyCA is the path of a PEM file with the CAs of proxies allowed to intercept
 	// TLS, or "system" for the system roots. See PROTOCOL.md, "Signed mode".
 	ProxyCA string
-	// Transport is "auto", or one of "stream", "long_poll" and "interval" to force
-	// that transport. It defaults to the value used to join and then to "auto".
+	// Transport is how the agent is notified of new work: "auto", or one of "stream",
+	// "long_poll" and "interval" (heartbeats only) to force that method. It defaults
+	// to the value used to join and then to "auto".
 	Transport string
 
 	// NoRemoteUpgrades makes the agent refuse to change its version. An agent that is
 	// run with [New] instead of [Launch] always refuses.
 	NoRemoteUpgrades bool
-	// UpgradeTrialPeriod is how long a new version must stay connected to be
-	// confirmed (default 30s).
+	// UpgradeTrialPeriod is how long a new version must stay connected before the
+	// upgrade counts as successful (default 30s).
 	UpgradeTrialPeriod time.Duration
-	// UpgradeTimeout is how long a new version has to be confirmed before it is rolled
-	// back (default 5m). It must exceed UpgradeTrialPeriod.
+	// UpgradeTimeout is how long a new version has to pass its trial period before it
+	// is rolled back (default 5m). It must exceed UpgradeTrialPeriod.
 	UpgradeTimeout time.Duration
 
 	Intervals Intervals
@@ -85,6 +87,9 @@ type Config struct {
 	// WrapTransport intercepts every request to the server, for tests and tracing.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 
+	// The launcher is the installed beckon-agent binary. It starts the version that
+	// remote upgrades have selected, and rolls back if that version fails. [Launch]
+	// sets these fields.
 	launcherVersion string // empty if there is no launcher
 	child           bool   // the agent is a child process of the launcher
 	alive           func() // notifies the launcher of a heartbeat attempt; may be nil
@@ -93,10 +98,10 @@ type Config struct {
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.
 type Intervals struct {
 	Resync    time.Duration // between fetches if the server reports no change (default 10m)
-	Observe   time.Duration // between scans of the runtimes (default 30s)
-	Reconcile time.Duration // between checks of each app for drift (default 2s)
+	Observe   time.Duration // between scans of containers and processes (default 30s)
+	Reconcile time.Duration // between comparisons of each app with its desired state (default 2s)
 	Metrics   time.Duration // between usage samples, unless the server sets it
-	Poll      time.Duration // how long the server holds a long poll (default 25s)
+	Poll      time.Duration // how long the server keeps a long poll open (default 25s)
 }
 
 func (c Config) withDefaults() (Config, error) {

@@ -13,14 +13,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// dataServices holds the services for managed databases and backups.
+// dataServices holds the services for backups and for the PostgreSQL databases that
+// Beckon manages.
 type dataServices struct {
 	backups   *backup.Store
 	databases *postgres.Manager
 	volumes   *volumebackup.Service
 }
 
-// wireData constructs the services for managed databases and backups.
+// wireData constructs the [dataServices].
 func wireData(
 	cfg Config, dir *state.Dir, nodeID string, l *link.Link, firewall postgres.Firewall, w workloads,
 ) (dataServices, error) {

@@ -7,7 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/machine"
 )
 
-// JoinOptions holds the server URL, token, CA pin and labels for [Join].
+// JoinOptions holds the server URL, join token, CA pin (the fingerprint of the
+// server's CA) and labels for [Join].
 type JoinOptions = machine.JoinOptions
 
 // JoinResult describes the node after [Join].
@@ -30,11 +31,12 @@ func Join(ctx context.Context, cfg Config, opts JoinOptions) (JoinResult, error)
 // ApproveCommand returns the command that an operator runs to approve a node.
 func ApproveCommand(node, code string) string { return enroll.ApproveCommand(node, code) }
 
-// Leave removes the node from the fleet, deletes its identity and returns its
+// Leave removes the node from the fleet, deletes its credentials and returns its
 // name. A running agent stops at its next request.
 //
-// Unless force is set, Leave returns api.WorkloadsRunning while instances are
-// running. Nothing is deleted if the server is unreachable. See PROTOCOL.md, "Leave".
+// Unless force is set, Leave returns api.WorkloadsRunning while any app's containers
+// or processes are running. Nothing is deleted if the server is unreachable. See
+// PROTOCOL.md, "Leave".
 func Leave(ctx context.Context, cfg Config, force bool) (name string, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return "", err

@@ -12,6 +12,8 @@ import (
 
 func ingressDir(cfg Config) string { return process.NamedDir(cfg.StateDir, "ingress") }
 
+// newCaddyLauncher returns the component that starts and stops Caddy, the node's
+// ingress (reverse proxy).
 func newCaddyLauncher(cfg Config, dir *state.Dir) (*caddy.Launcher, error) {
 	ns, err := dir.Namespace()
 	if err != nil {
@@ -25,7 +27,7 @@ func newCaddyLauncher(cfg Config, dir *state.Dir) (*caddy.Launcher, error) {
 	return caddy.NewLauncher(ingressDir(cfg), caddy.DefaultRuntimeDir(name), engine), nil
 }
 
-// uninstallIngress stops the proxy and deletes its private keys.
+// uninstallIngress stops the reverse proxy and deletes its private keys.
 func uninstallIngress(ctx context.Context, cfg Config, dir *state.Dir) error {
 	launcher, err := newCaddyLauncher(cfg, dir)
 	if err != nil {

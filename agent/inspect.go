@@ -15,7 +15,7 @@ import (
 type Status = status.Status
 
 // ReadStatus returns the node's status, whether or not its agent is running. It
-// returns [ErrNotJoined] if there is no identity.
+// returns [ErrNotJoined] if the machine has not joined a fleet.
 func ReadStatus(cfg Config) (Status, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -36,7 +36,8 @@ func CheckDocker(ctx context.Context, cfg Config) error {
 	return errors.Join(err, engine.Close())
 }
 
-// DoctorOptions overrides the server URL, CA pin and stream duration for [Diagnose].
+// DoctorOptions overrides the server URL, the CA fingerprint and the duration of the
+// streaming test for [Diagnose].
 type DoctorOptions = doctor.Options
 
 // Diagnose checks the machine and its network path to the server, and uploads the

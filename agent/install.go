@@ -36,8 +36,8 @@ type InstallOptions struct {
 // root. Nothing is installed unless the machine has joined. Calling Install again
 // completes an interrupted installation and leaves a complete one untouched.
 //
-// It returns the errors of [Join], [ErrNotJoined] if there is neither an identity
-// nor opts.Join, and api.Invalid if the machine belongs to another fleet.
+// It returns the errors of [Join], [ErrNotJoined] if the machine has not joined and
+// opts.Join is nil, and api.Invalid if the machine belongs to another fleet.
 func Install(ctx context.Context, cfg Config, opts InstallOptions) (Status, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -64,8 +64,8 @@ type installer struct {
 	stopped bool // the installer has stopped the service
 }
 
-// configure joins and writes the service's files. It stops the service before
-// the first change, so a running service always has the current configuration.
+// configure joins the fleet and writes the service's files. It stops the service
+// before the first change, so a running service always has the current configuration.
 func (in *installer) configure(ctx context.Context) error {
 	if err := in.join(ctx); err != nil {
 		return err
@@ -154,7 +154,8 @@ func (in *installer) join(ctx context.Context) error {
 }
 
 // checkSameMembership returns an error if a join with this CA fingerprint and tier
-// would change the machine's fleet or tier.
+// would change the machine's fleet or tier (the privilege level that it grants the
+// server).
 func checkSameMembership(id *state.Identity, fingerprint string, tier *int) error {
 	pin, err := seal.ParsePin(fingerprint)
 	if err != nil {
@@ -172,9 +173,9 @@ func checkSameMembership(id *state.Identity, fingerprint string, tier *int) erro
 	return nil
 }
 
-// planNetwork returns the network settings to save for the service, and the copies to
-// make of the files that they refer to. The service does not inherit this process's
-// flags or environment.
+// planNetwork returns the network settings to save for the service, and the changes
+// that copy the proxy's CA and credentials files for it. The service does not inherit
+// this process's flags or environment.
 func (in *installer) planNetwork(saved state.NetworkSettings) (state.NetworkSettings, []service.Change, error) {
 	network, err := in.cfg.networkOptions().Resolve(saved, os.Getenv)
 	if err != nil {

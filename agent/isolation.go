@@ -7,6 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 )
 
+// newIsolation constructs the service that isolates database networks with firewall
+// rules and verifies the isolation from temporary (probe) containers.
 func newIsolation(
 	cfg Config, dir *state.Dir, id *state.Identity, tracker *status.Tracker, trigger *status.HeartbeatTrigger,
 ) (*isolation.Manager, error) {

@@ -22,16 +22,16 @@ var ErrUnsupportedFormat = state.ErrUnsupportedFormat
 // ExitError is returned by [Launch] when the process should exit with a given code.
 type ExitError = launcher.ExitError
 
-// BuildInfo is the output of the self-test command.
+// BuildInfo describes an agent binary. "beckon-agent self-test" prints it.
 type BuildInfo = versions.BuildInfo
 
 // DescribeBuild returns the BuildInfo of the running binary with the given version.
 func DescribeBuild(version string) BuildInfo { return versions.Self(version) }
 
 // Launch runs the agent with support for remote upgrades until ctx is done. If an
-// upgrade has selected another version, Launch runs that binary with args and
-// supervises it. It returns the same errors as [New] and [Agent.Run], or an
-// [*ExitError].
+// upgrade has selected another version, this process acts as its launcher: it runs
+// that binary with args as a child process, and rolls back if the child fails. Launch
+// returns the same errors as [New] and [Agent.Run], or an [*ExitError].
 //
 // The process must do nothing else, because Launch reaps all of its child processes.
 func Launch(ctx context.Context, cfg Config, args []string) error {
@@ -71,9 +71,9 @@ func runUntilSwitch(ctx context.Context, cfg Config) error {
 	return err
 }
 
-// Delegate replaces the process with the version that remote upgrades have made
-// active, run with args. If Delegate returns, this binary must run the command itself.
-// The error is non-nil if the active version cannot be executed safely.
+// Delegate replaces the current process with the agent version that remote upgrades
+// have selected, passing it args. If Delegate returns, this binary must run the command
+// itself. The error is non-nil if the selected version cannot be executed safely.
 func Delegate(cfg Config, args []string) error {
 	if _, delegated := os.LookupEnv(launcher.EnvVersion); delegated {
 		return nil

@@ -24,7 +24,7 @@ func newLocalAPI(dir localapi.PublicDir, secrets *secret.Service, ssh *access.Se
 }
 
 // Run serves until ctx is done. A failure does not stop the agent, which is still
-// useful if, for example, the public directory cannot be created.
+// useful if, for example, the directory for the socket cannot be created.
 func (l localAPI) Run(ctx context.Context) error {
 	if err := l.server.Run(ctx); err != nil {
 		l.log.Warn("the local API is unavailable", "err", err)
@@ -37,8 +37,9 @@ const keyLookupTimeout = 2 * time.Second
 
 // AuthorizedKeys returns the keys that may log in as user, in authorized_keys
 // format. If key (sshd's %f or %k) is not empty, only that key is returned. It
-// queries the running agent and falls back to the access list on disk. denyReason
-// is set if all logins are denied because there is no valid access list.
+// queries the running agent and falls back to the cached copy of the server's SSH
+// access list. denyReason is set if all logins are denied because there is no valid
+// list.
 func AuthorizedKeys(ctx context.Context, cfg Config, user, key string) (lines []string, denyReason string) {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
@@ -54,8 +55,9 @@ func AuthorizedKeys(ctx context.Context, cfg Config, user, key string) (lines []
 }
 
 // ExecWithSecrets replaces the current process with argv, adding the named secret
-// sets to its environment. If user is not empty, it switches to that user first.
-// The agent must be running. ExecWithSecrets returns only on failure.
+// sets (groups of secret variables) to its environment. If user is not empty, it
+// switches to that user first. The agent must be running. ExecWithSecrets returns
+// only on failure.
 func ExecWithSecrets(ctx context.Context, cfg Config, sets []string, user string, argv []string) error {
 	if user != "" {
 		if err := secret.SwitchUser(user); err != nil {

@@ -15,6 +15,8 @@ import (
 
 func meshDir(cfg Config) string { return process.NamedDir(cfg.StateDir, "mesh") }
 
+// newMesh constructs the service that connects the node to the mesh, the WireGuard
+// network between nodes.
 func newMesh(cfg Config, s services) (*mesh.Manager, error) {
 	ns, err := s.dir.Namespace()
 	if err != nil {
@@ -27,7 +29,7 @@ func newMesh(cfg Config, s services) (*mesh.Manager, error) {
 }
 
 // uninstallNetworking removes the ingress proxy and the mesh interface of a node
-// that has left or was revoked. It proceeds even if ctx is done.
+// that has left the fleet or was revoked. It proceeds even if ctx is done.
 func uninstallNetworking(ctx context.Context, cfg Config) error {
 	ifInstalled := func(path string, uninstall func(context.Context, Config, *state.Dir) error) error {
 		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {

@@ -23,9 +23,9 @@ const leaveTimeout = 30 * time.Second
 var ErrStillJoined = errors.New("could not leave the fleet")
 
 // Uninstall leaves the fleet and removes the service, its settings, the node's
-// credentials and any agent binary that is not from a package. It requires root and
-// can be repeated. It writes each step to progress, and returns the directories
-// that it has kept because they may hold app data or backups.
+// credentials and any agent binary that a package manager did not install. It
+// requires root and is idempotent. It writes each step to progress, and returns the
+// directories that it has kept because they may hold app data or backups.
 //
 // If [Leave] fails, Uninstall changes nothing and returns [ErrStillJoined], unless
 // force is set. Apps are never stopped.
@@ -86,7 +86,7 @@ func leaveForUninstall(ctx context.Context, cfg Config, force bool, progress io.
 }
 
 // removeAgentState deletes the credentials, secrets and upgraded binaries of an
-// agent that has stopped, and removes its ingress proxy and mesh interface.
+// agent that has stopped, and removes its ingress proxy and WireGuard interface.
 func removeAgentState(ctx context.Context, cfg Config) error {
 	dir, err := state.Open(cfg.StateDir, cfg.Clock, cfg.Log)
 	if err != nil {

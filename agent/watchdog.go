@@ -11,8 +11,9 @@ import (
 
 const watchdogInterval = 5 * time.Second
 
-// processWatchdog restarts process instances that have lost their supervisor. It
-// does not depend on the server.
+// processWatchdog recovers apps that run as plain processes instead of containers.
+// Each instance (replica) runs under its own supervisor process, and the watchdog
+// restarts the instance if that supervisor has died. It does not depend on the server.
 type processWatchdog struct {
 	processes *process.Driver
 	log       *slog.Logger

@@ -86,18 +86,20 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	runner := loop.NewRunner(jitter.Fork("runner"), tracker, log)
 	resultReady := loop.NewSignal()
 	events := report.NewEvents(cfg.Clock)
-	if err := j.Corruption(); err != nil { // the server detects the loss from the journal's new epoch
+	// The journal records commands and their results. A corrupt journal is replaced,
+	// and the server detects the loss from the new journal's epoch (random ID).
+	if err := j.Corruption(); err != nil {
 		log.Error("quarantined a corrupt journal; its command history is lost", "err", err)
 		events.Record("journal_corrupt", err.Error())
 	}
 
-	// Ingress.
-	launcher, err := newCaddyLauncher(cfg, dir)
+	// Ingress, the node's reverse proxy.
+	caddyLauncher, err := newCaddyLauncher(cfg, dir)
 	if err != nil {
 		return nil, err
 	}
 	proxy := ingress.New(ingress.Config{
-		Dir: launcher.RuntimeDir(), Launcher: launcher, Node: node, Heartbeat: trigger.Wakeup, Log: log,
+		Dir: caddyLauncher.RuntimeDir(), Launcher: caddyLauncher, Node: node, Heartbeat: trigger.Wakeup, Log: log,
 	})
 	docs := docsync.Config{
 		Interval: cfg.Intervals.Resync, Node: node, Events: events, Link: l, Runner: runner, Log: log,
@@ -129,7 +131,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		return nil, errors.Join(err, w.appStore.Close())
 	}
 
-	// Services.
+	// Secrets, SSH access and app logs.
 	secrets := secret.New(secret.Config{NodeID: id.NodeID, Dir: dir, Journal: j, Clock: l.Now, Log: log})
 	ssh := access.New(access.Config{
 		NodeID: id.NodeID, Dir: publicDir, Journal: j, Keys: node, Clock: cfg.Clock, Log: log,
@@ -157,8 +159,8 @@ type workloads struct {
 	builder   *build.Builder
 }
 
-// wireWorkloads constructs the runtimes and the reconciler. The caller must close
-// appStore.
+// wireWorkloads constructs the container and process runtimes and the app
+// reconciler. The caller must close the returned appStore.
 func wireWorkloads(
 	cfg Config, dir *state.Dir, nodeID string, l *link.Link, commands *dispatch.Dispatcher, events *report.Events,
 	proxy *ingress.Manager,
@@ -218,8 +220,8 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		Events: s.events, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
 	})
 
-	// Loops that fetch a resource from the server when its cursor (version)
-	// changes.
+	// Loops that fetch a resource from the server when its cursor (change
+	// counter) changes.
 	fetcher := command.NewFetcher(command.FetcherConfig{
 		NodeConfig: docsync.NewConfigSyncer(s.docs, cfg.Level, s.trigger, sampler),
 		Interval:   resync, Node: s.node, Dispatcher: s.dispatcher, Journal: s.journal, Link: s.link, Runner: s.runner,

@@ -26,8 +26,9 @@ type Source interface {
 	Open(ctx context.Context, id string, offset int64) (io.ReadCloser, error)
 }
 
-// A Cache stores each app's archives as APP/SHA256, so that instances can be
-// recreated while the server is unreachable. Encrypted archives stay encrypted.
+// A Cache stores each app's archives as APP/SHA256, so that its containers and
+// processes can be recreated while the server is unreachable. Encrypted archives
+// stay encrypted.
 //
 // It is safe for concurrent use, except that Fetch must not overlap with a
 // Prune of the same app or with another Fetch of the same app and archive.
@@ -102,7 +103,7 @@ func fetch(ctx context.Context, source Source, path string, a api.Archive) error
 }
 
 // Open verifies a cached archive and returns its content, without contacting
-// the server. The key is the age identity of an encrypted archive, or empty.
+// the server. The key is the age private key of an encrypted archive, or empty.
 // The error wraps fs.ErrNotExist if the archive has not been fetched.
 func (c *Cache) Open(app string, a api.Archive, key string) (io.ReadCloser, error) {
 	path, err := c.path(app, a)

@@ -29,7 +29,7 @@ type faultySource struct {
 	chunk    int // if positive, the connection resets after this many bytes
 	failures int // number of initial requests that fail with err
 	err      error
-	offsets  []int64 // of all requests
+	offsets  []int64 // start offset of each request
 }
 
 func (s *faultySource) Open(_ context.Context, _ string, offset int64) (io.ReadCloser, error) {
@@ -134,7 +134,7 @@ func TestFetchRepairsCorruptArchive(t *testing.T) {
 	for name, corrupt := range durabletest.Corruptions {
 		path := filepath.Join(cache.dir, "web", a.SHA256)
 		corrupt(t, path)
-		if data, _ := os.ReadFile(path); !bytes.Equal(data, content) { // some only change permissions
+		if data, _ := os.ReadFile(path); !bytes.Equal(data, content) { // some corruptions only change permissions
 			if _, err := cache.Open("web", a, ""); err == nil {
 				t.Errorf("%s: Open() succeeded", name)
 			}

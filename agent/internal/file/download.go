@@ -59,7 +59,7 @@ type transfer struct {
 // run requests the rest of the archive until it is complete.
 func (t *transfer) run(ctx context.Context) error {
 	size := t.archive.SizeBytes
-	var lastErr error // of the last attempt that failed before ctx was done
+	var lastErr error // from the last attempt that ended before ctx was done
 	for delay, empty := minRetryDelay, 0; t.offset < size; delay = min(2*delay, maxRetryDelay) {
 		before := t.offset
 		err := t.attempt(ctx)

@@ -1,5 +1,5 @@
-// Package file downloads and caches uploaded archives. See PROTOCOL.md,
-// "Files".
+// Package file downloads uploaded archives and agent binaries from the server,
+// and caches the archives. See PROTOCOL.md, "Files".
 package file
 
 import (
@@ -27,12 +27,14 @@ type Client struct {
 	etags map[string]string // last ETag seen, by file ID
 }
 
-// New returns a Client that downloads over l.
+// New returns a Client that downloads uploaded files over l, the agent's connection
+// to the server.
 func New(l *link.Link) *Client {
 	return &Client{get: l.Get, path: strings.TrimSuffix(api.GetFile.Path, "{id}"), etags: map[string]string{}}
 }
 
-// NewPublic returns a Client for agent binaries, whose IDs are their digests.
+// NewPublic returns a Client for public files, such as agent binaries, which the
+// server serves without authentication. A public file's ID is its SHA-256 digest.
 func NewPublic(l *link.Link) *Client {
 	return &Client{
 		get: l.GetBulk, path: strings.TrimSuffix(api.GetPublicFile.Path, "{sha256}"), etags: map[string]string{},
@@ -42,8 +44,8 @@ func NewPublic(l *link.Link) *Client {
 // Open returns the content of a file starting at the given byte offset.
 //
 // It returns [api.NotFound] if the file does not exist or has changed since the
-// download began. A dropped connection, a minute without data and a response
-// from an intermediary produce errors that may be retried.
+// download began. The caller may retry after a dropped connection, a minute
+// without data, or a response that came from a proxy instead of the server.
 func (c *Client) Open(ctx context.Context, id string, offset int64) (io.ReadCloser, error) {
 	header, prevETag := http.Header{}, c.lastETag(id)
 	if offset > 0 {

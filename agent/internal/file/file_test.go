@@ -116,6 +116,7 @@ func TestDownloadResumes(t *testing.T) {
 
 func TestResumeRejectsInvalidResponses(t *testing.T) {
 	t.Parallel()
+	// An intermediary error is a response from a proxy instead of the server.
 	isIntermediary := func(err error) bool { _, ok := errors.AsType[*client.IntermediaryError](err); return ok }
 	contains := func(substr string) func(error) bool {
 		return func(err error) bool { return err != nil && strings.Contains(err.Error(), substr) }

@@ -1,5 +1,6 @@
 // Package workload defines the interface between the app reconciler and the
-// runtimes that run containers and processes.
+// runtimes that run containers and processes. An instance is one such container or
+// process: a replica of one of an app's services.
 package workload
 
 import (
@@ -52,12 +53,13 @@ type Runtime interface {
 	// networks that no instance refers to.
 	Cleanup(ctx context.Context, app string) error
 
-	// Dial connects to a TCP port of a running instance. The port is a
-	// [api.Port.Target] and need not be published.
+	// Dial connects to a TCP port of a running instance. The port is the
+	// instance's own ([api.Port.Target]) and need not be published.
 	Dial(ctx context.Context, id string, port int) (net.Conn, error)
 	// Tail returns up to n of an instance's most recent log lines.
 	Tail(ctx context.Context, id string, n int) ([]string, error)
-	// Usage measures instances by ID, omitting those it cannot measure.
+	// Usage returns the resource usage of instances, keyed by instance ID. It
+	// omits those that it cannot measure.
 	Usage(ctx context.Context, instances []Instance) map[string]Usage
 
 	VolumeStore
@@ -65,7 +67,7 @@ type Runtime interface {
 
 // A VolumeStore holds persistent app data.
 type VolumeStore interface {
-	// Volumes lists the volumes of all apps, including removed ones. Measuring
+	// Volumes lists the volumes of all apps, including removed apps. Measuring
 	// their sizes may be slow.
 	Volumes(ctx context.Context, withSizes bool) ([]api.VolumeStatus, error)
 	// RemoveVolume deletes a volume and its data. The caller must check that no
@@ -77,7 +79,7 @@ type VolumeStore interface {
 type Info struct {
 	Version string
 	Health  api.RuntimeHealth
-	// BootID changes whenever the machine or the engine restarts.
+	// BootID changes whenever the machine or the container engine restarts.
 	BootID string
 }
 
@@ -89,8 +91,8 @@ type Identity struct {
 	Replica    int    `json:"replica"`     // starts at 1
 	ConfigHash string `json:"config_hash"` // in hex; changes when the instance must be replaced
 
-	// The deployment that created the instance. Later deployments may reuse the
-	// instance.
+	// The deployment (one revision of the app on this node) that created the
+	// instance. Later deployments may reuse the instance.
 	AppID        string `json:"app_id"`
 	DeploymentID string `json:"deployment_id"`
 	Revision     int64  `json:"revision"`
@@ -99,13 +101,16 @@ type Identity struct {
 // InstanceSpec describes an instance to create.
 type InstanceSpec struct {
 	Identity
-	// Config is the service with node-specific values resolved: Env includes
-	// secret sets, every port has a Published number, file, config and secret
-	// mounts are bind mounts, and service:NAME namespaces are container:ID.
+	// Config is the service with node-specific values resolved:
+	//   - Env includes the variables from the service's secret sets.
+	//   - Every port has a Published number.
+	//   - Mounts of files, configs and secrets have become bind mounts.
+	//   - Namespace modes such as network_mode use container:ID in place of
+	//     service:NAME.
 	Config   api.Service
 	Volumes  map[string]api.VolumeSpec  // the app's volumes, by key
 	Networks map[string]api.NetworkSpec // the app's networks, by key
-	// DatabaseIDs lists the managed databases whose networks a container joins.
+	// DatabaseIDs lists the Beckon-managed databases whose networks a container joins.
 	DatabaseIDs []string
 
 	ImageID string    // local image to run, for a container
@@ -166,8 +171,8 @@ type VolumeFiles struct {
 	// Path is the volume's directory or, if MayBeFile is set, its only file.
 	Path      string
 	MayBeFile bool
-	// StagingDir is a path on the same file system that is reserved for restores.
-	// No app can reach it. It need not exist, but its parent does.
+	// StagingDir is a path on the same file system, used only to restore backups.
+	// No app can access it. It need not exist, but its parent does.
 	StagingDir string
 	// Owner must own all of the files. It is nil if they can have any owner.
 	Owner *Owner
