@@ -18,6 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
+// A crash point is a named place in the code where a test can kill the agent.
 // deployCrashPoints are reached by both successful and failing updates.
 var deployCrashPoints = []string{
 	"deploy prepared", "deploy begun", "mount-merge", "app cleanup",
@@ -51,7 +52,7 @@ var killMatrix = []struct {
 	{"remove with volumes", (*crashFixture).crashDuringVolumeRemoval, []string{"app removed", "volume removed"}},
 }
 
-// The package e2e/crash covers the crash points outside the reconciler.
+// The package e2e/crash covers the crash points outside the agent's app reconciler.
 func TestKillMatrixCoversReconciler(t *testing.T) {
 	var tested []string
 	for _, row := range killMatrix {
@@ -65,7 +66,7 @@ func TestKillMatrixCoversReconciler(t *testing.T) {
 }
 
 // Wherever the agent is killed, the node converges on one revision, the CLI
-// reports the true outcome, each job runs once and no data is lost.
+// reports the true outcome, each job (one-off service) runs once and no data is lost.
 func TestKillMatrix(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
@@ -82,8 +83,8 @@ func TestKillMatrix(t *testing.T) {
 }
 
 // crashCompose is a format string for a Compose file. It takes a version and an
-// exit code. Each version changes the job and the web service, which log their
-// runs to the volume, but not the database.
+// exit code. Each version changes the migrate and web services and leaves db
+// unchanged. Both changed services log their runs to the volume.
 const crashCompose = `
 name: ledger
 services:
@@ -111,7 +112,7 @@ type crashFixture struct {
 	version    string   // running version
 	deployment string   // ID of the running deployment
 	dbStarted  string   // when the database was started
-	migrations []string // version of each run of the job
+	migrations []string // version of each run of the migrate service
 	starts     []string // version of each run of the web service
 }
 
@@ -245,7 +246,7 @@ func (f *crashFixture) expectRunning() {
 }
 
 // checkSoleDeployment returns an error unless only the given deployment is
-// active, and its instances are exactly the engine's containers.
+// active, and its instances are exactly the containers in Docker.
 func checkSoleDeployment(b *testbed.Testbed, id string) error {
 	terminalStates := []api.DeploymentState{api.DeploymentFailed, api.DeploymentReplaced, api.DeploymentRemoved}
 	var reported []string
@@ -266,9 +267,10 @@ func checkSoleDeployment(b *testbed.Testbed, id string) error {
 	return nil
 }
 
-// The agent loses its connection to the engine while two revisions are running.
-// After a short outage, the deploy continues. After a long outage, the agent reports
-// the state as unknown, and undoes the deploy when the engine is reachable again.
+// The agent loses its connection to the Docker engine while the old and new revisions
+// of an app are both running. After a short outage, the deploy continues. After a long
+// outage, the agent reports the state as unknown, and undoes the deploy when the engine
+// is reachable again.
 func TestEngineConnectionLostDuringDeploy(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	b := newProject(t, `

@@ -18,7 +18,7 @@ import (
 )
 
 // intendedDifferences lists the fields in which Beckon may differ from Docker
-// Compose, with the value that each of them sets. See docs/compose.md.
+// Compose, with the value that each tool sets. See docs/compose.md.
 var intendedDifferences = map[string]struct{ compose, beckon string }{
 	"HostConfig.PidsLimit":                 {"", "4096"},
 	"HostConfig.RestartPolicy.Name":        {"always", "unless-stopped"},
@@ -60,7 +60,7 @@ func TestMatchesDockerCompose(t *testing.T) {
 }
 
 var (
-	// generatedName matches engine IDs and the name prefixes of project "diff".
+	// generatedName matches Docker object IDs and the name prefixes of project "diff".
 	generatedName = regexp.MustCompile(`\b[0-9a-f]{64}\b|\b[0-9a-f]{12}\b|(beckon-\w{6}_)?diff_`)
 	// containerName matches the generated name of a container.
 	containerName = regexp.MustCompile(`^(diff-|beckon-\w{6}_diff_)`)

@@ -1,3 +1,3 @@
-// Package app tests Compose apps end to end, with real software on private
-// container engines.
+// Package app tests Compose apps end to end, by running software such as nginx
+// and Redis on Docker or Podman daemons that the tests start.
 package app

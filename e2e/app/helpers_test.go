@@ -11,9 +11,10 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 )
 
-// newProject starts a testbed for a parallel test and writes its Compose file.
+// newProject marks the test as parallel, starts a testbed (a server, an agent and a
+// Docker daemon) and writes its Compose file.
 // The file can use the variables BUSYBOX (an image), IDLE (a shell command that
-// waits for SIGTERM) and SERVE (one that also serves /tmp on port 80).
+// waits for SIGTERM) and SERVE (like IDLE, but also serves /tmp on port 80).
 func newProject(t *testing.T, compose string) *testbed.Testbed {
 	t.Helper()
 	t.Parallel()

@@ -98,7 +98,7 @@ func TestOnlyOldImagesOfAppsArePruned(t *testing.T) {
 
 const registryUser, registryPassword = "robot", "registry-password"
 
-// testRegistry is a private registry with one repository.
+// testRegistry is a password-protected image registry with one repository.
 type testRegistry struct {
 	t        *testing.T
 	host     string
@@ -107,7 +107,7 @@ type testRegistry struct {
 	handler  http.Handler
 
 	fault        atomic.Pointer[registryFault] // if set, it handles authenticated requests
-	pings        atomic.Int32                  // the engine sends one for each pull
+	pings        atomic.Int32                  // requests for /v2/; Docker sends one per pull
 	hang         atomic.Bool                   // whether blob downloads block
 	hungRequests atomic.Int32
 }

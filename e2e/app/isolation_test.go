@@ -25,6 +25,9 @@ services:
 	expectEqual(t, "connection between apps", b.Exec("one", "db", connect), "blocked")
 }
 
+// A rollback restores the earlier secret values, no output reveals them, and removing
+// the app deletes them from the node. The values contain the marker "canary", so that
+// a search finds any leak.
 func TestSecretsArePinnedMaskedAndWiped(t *testing.T) {
 	const first, second, fileSecret, envValue = "first-canary", "second-canary", "file-canary", "env-canary"
 	b := newProject(t, `

@@ -90,7 +90,8 @@ func TestFailedPullsNameTheirCause(t *testing.T) {
 		expectEqual(t, "pulls that failed with "+tt.message, r.pings.Load(), tt.attempts)
 	}
 
-	// The engine allows plain HTTP only for the gateway's address.
+	// Docker allows plain HTTP only for the test network's gateway IP, so serve the
+	// registry at another address.
 	listener, err := net.Listen("tcp", b.Engine.Network.ExternalIP+":0")
 	if err != nil {
 		t.Fatal(err)
@@ -140,7 +141,8 @@ func expectNoFileContains(t *testing.T, dir, text string) {
 	}
 }
 
-// useSmallDisk restarts the engine with an empty disk, and returns its directory.
+// useSmallDisk restarts Docker with its data directory on an empty tmpfs of the given
+// size, and returns that directory.
 func useSmallDisk(t *testing.T, b *testbed.Testbed, size string) string {
 	dir := b.Engine.Docker("info", "--format", "{{.DockerRootDir}}")
 	b.Engine.Stop()
@@ -175,7 +177,7 @@ func TestOldImagesDoNotFillASmallDisk(t *testing.T) {
 	expectOmits(t, images, ids[0])
 
 	// With this file on the disk, pruning old images cannot free enough space.
-	if err := os.WriteFile(filepath.Join(dir, "ballast"), make([]byte, 40<<20), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 40<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	r.push("v9", runtime.GOARCH)
@@ -185,6 +187,7 @@ func TestOldImagesDoNotFillASmallDisk(t *testing.T) {
 	b.WaitForResponse(8080, "v7")
 }
 
+// Internal images are those in the server's built-in registry, beckon.internal.
 func TestInternalImagesWorkWithoutTheServer(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	b := newProject(t, `

@@ -103,7 +103,7 @@ services:
 	b.Exec("site", "db", "rm /tmp/fail")
 	b.WaitForStatus("site", api.AppRunning, 2)
 
-	if testenv.IsFull() { // slow, because the probe must fail several times in a row
+	if testenv.IsFull() { // slow, because the readiness probe must fail several times in a row
 		b.Exec("site", "web", "rm /tmp/ready")
 		b.WaitForStatus("site", api.AppDegraded, 1)
 	}

@@ -36,7 +36,8 @@ func TestStackKeepsItsData(t *testing.T) {
 	}
 }
 
-// stack is a testbed that runs the project from [testbed.Testbed.InstallStack].
+// stack is a testbed that runs the Compose project from
+// [testbed.Testbed.InstallStack]: nginx, a web service, Redis and a migration.
 type stack struct {
 	*testbed.Testbed
 	t *testing.T
@@ -117,7 +118,7 @@ func (s stack) checkRemoval() {
 		s.t.Errorf("containers after removal: %s, want none", left)
 	}
 	s.Beckon("deploy")
-	s.WaitForResponse(8080, "v1 migrations=2 order=42") // a new app runs its job again
+	s.WaitForResponse(8080, "v1 migrations=2 order=42") // a new app runs its migration again
 
 	s.Beckon("app", "remove", "shop", "--volumes")
 	if left := s.Engine.Docker("volume", "ls", "--quiet"); left != "" {
