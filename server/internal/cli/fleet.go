@@ -11,12 +11,12 @@ import (
 func fleetCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "fleet",
-		Usage: "Review pending changes to nodes, and resume them after a server restore",
-		Description: `The server keeps each app on the nodes that its placement selects. "beckon fleet diff"
-lists the changes that it has yet to make.
+		Usage: "List pending changes to nodes, or resume automatic changes after a restore",
+		Description: `The server automatically deploys each app to the nodes selected for it and removes it
+from other nodes. "beckon fleet diff" lists the changes that the server has yet to make.
 
-A restored database may be out of date, so after a restore the server changes nothing
-on its own until you run "beckon fleet resume".`,
+After you restore the server from a backup, its database may be out of date, so it makes
+no automatic changes until you run "beckon fleet resume".`,
 		Subcommands: []*urfave.Command{
 			fleetDiffCommand(),
 			{

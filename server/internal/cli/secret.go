@@ -63,9 +63,10 @@ database. Apps receive them as environment variables.`,
 				Description: `Use this if the encryption key may have been exposed. The old key can still decrypt
 older copies of the database, so also change any secrets that they contain.
 
-This also replaces the secret key file, except on servers that use PostgreSQL with
---storage. To replace the file there, first generate a key with "openssl rand -base64 32"
-and add it as the first line of the file on every server.`,
+This also replaces the key in the server's key file (secret.key by default), unless the
+server uses PostgreSQL and was started with "beckon server --storage". In that case, add
+the new key yourself before you run this command. The file holds one key per line:
+generate a key with "openssl rand -base64 32" and add it as the first line on every server.`,
 			},
 		},
 	}

@@ -34,7 +34,7 @@ describes the mesh.
 			&urfave.BoolFlag{Name: "all", Usage: "Apply to all current and future nodes"},
 			&urfave.BoolFlag{
 				Name:  "reset",
-				Usage: "Clear the existing settings first, except those for ingress, the mesh and cluster collection",
+				Usage: "Clear the existing settings first, except those for ingress, the mesh and Kubernetes inventory",
 			},
 			&urfave.IntFlag{
 				Name:  "tier",
