@@ -97,6 +97,9 @@ func (t Target) Restore(
 	if res.Manifest, err = unpack(r, passphrase, stagingDir); err != nil {
 		return res, err
 	}
+	if store.CheckNotLegacy(ctx, "sqlite:"+filepath.Join(stagingDir, DatabaseFile)) != nil {
+		return res, api.Errorf(api.Invalid, "the backup was %v", store.ErrLegacySchema).WithCause(store.ErrLegacySchema)
+	}
 	res.ImagesMissing = res.Manifest.OmittedImages && !registry.HasContent(ctx, t.Storage.Registry)
 	res.LostChanges = t.findLostChanges(ctx, res.Manifest, existing, tables)
 	var newerKeys *pki.Keys
