@@ -35,7 +35,7 @@ its current placement and rollout policy. Data in volumes is not rolled back.`,
 		Flags: append([]urfave.Flag{
 			revisionFlag("revision", "Roll back to revision `N` (see \"beckon app history\")"),
 			dryRunFlag(),
-			fileConflictsFlag(),
+			fileConflictsFlag(rollbackConflictsUsage),
 		}, waitFlags(deployTimeout)...),
 		Action: apiAction(rollback),
 	}

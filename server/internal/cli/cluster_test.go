@@ -162,7 +162,8 @@ func TestPendingClusterHasNoTier(t *testing.T) {
 	}
 }
 
-func TestFleetDiffNamesEachSubject(t *testing.T) {
+// A difference that is not about an app has a placeholder in the APP column.
+func TestFleetDiffLabelsIngressAndInventoryRows(t *testing.T) {
 	f := newFakeServer(t)
 	update := api.NodeApp{Action: api.PlacementUpdate, Reason: "why"}
 	stub(f, api.GetFleet, api.Fleet{})

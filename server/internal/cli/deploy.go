@@ -56,16 +56,25 @@ With --git, --file is a path in the repository, and --env-file is a local file w
 variables are saved with the app.`,
 		ArgsUsage: "[APP]",
 		Flags: slices.Concat(projectFlags(), sourceFlags(), placementFlags(), rolloutFlags(),
-			[]urfave.Flag{dryRunFlag(), fileConflictsFlag()}, waitFlags(deployTimeout), singleServiceFlags()),
+			[]urfave.Flag{dryRunFlag(), fileConflictsFlag(deployConflictsUsage)},
+			waitFlags(deployTimeout), singleServiceFlags()),
 		Action: apiAction(deploy),
 	}
 }
 
-func fileConflictsFlag() urfave.Flag {
+// Help for --file-conflicts. A rollback reads no local files, so "local" selects
+// the file that was uploaded for the earlier revision.
+const (
+	deployConflictsUsage = "If a file in a writable mount changed both locally and on the node, " +
+		"keep this `COPY`: local or node"
+	rollbackConflictsUsage = "If the rollback would replace a file that was modified in a writable mount, " +
+		"keep this `COPY`: local (from the earlier revision) or node"
+)
+
+func fileConflictsFlag(usage string) urfave.Flag {
 	return &urfave.StringFlag{
-		Name: "file-conflicts",
-		Usage: "If a file in a writable mount changed both locally and on the node, keep this `COPY`: " +
-			"local or node",
+		Name:        "file-conflicts",
+		Usage:       usage,
 		DefaultText: "fail the deploy",
 		Action: func(_ *urfave.Context, side string) error {
 			if p := api.ConflictPolicy(side); p != api.PreferLocal && p != api.PreferNode {

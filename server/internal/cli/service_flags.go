@@ -31,8 +31,8 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		}),
 		&urfave.StringSliceFlag{
 			Name: "env",
-			Usage: "Set the environment variable `KEY=VALUE`, replacing all earlier variables; " +
-				"use --secret for sensitive values",
+			Usage: "Set the environment variable `KEY=VALUE`; the --env flags together replace " +
+				"all of the app's saved variables; use --secret for sensitive values",
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "secret",
