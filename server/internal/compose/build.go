@@ -93,7 +93,8 @@ func (c *converter) build(at string, s types.ServiceConfig, ext *buildExtension)
 	case api.IsGitURL(source):
 		b.Git = new(api.ParseGitSource(source))
 	case !c.allowsLocalFiles():
-		c.refuse(at+".context", "a self-contained document cannot build from local files; use a git URL or the CLI")
+		c.refuse(at+".context", "a Compose file sent directly to the API or pasted into the console "+
+			"cannot build from local files; use a git URL or the CLI")
 	default:
 		c.addLocalContext(at, s.Name, source, b)
 	}

@@ -91,7 +91,7 @@ services:
 
 	const git = "build: https://example.com/a.git"
 	for service, want := range map[string]string{
-		"build: .":                            "services.a.build.context: a self-contained document",
+		"build: .":                            "services.a.build.context: a Compose file sent directly to the API",
 		"build: git://example.com/a":          "services.a.build.context: must be an https",
 		"build: https://u:p@example.com/a":    "services.a.build.context: must not contain credentials",
 		git + ", x-beckon: {build: {spa: x}}": "services.a.x-beckon.build.spa:",

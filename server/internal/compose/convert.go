@@ -19,7 +19,7 @@ import (
 type converter struct {
 	*report
 	env types.Mapping
-	// dir is the absolute project directory, or "" for a self-contained document.
+	// dir is the absolute project directory, or "" in [LoadDocument].
 	dir          string
 	allowMissing bool
 	repository   *repository // nil unless the project is in an untrusted checkout

@@ -27,7 +27,7 @@ const (
 
 var errTooLarge = errors.New("the document is too large after expanding aliases and variables")
 
-// LoadDocument loads a self-contained Compose document from an untrusted source.
+// LoadDocument loads an untrusted Compose file, such as one sent to the API.
 // It never accesses the file system, the process environment or the network:
 // variables is the entire environment, and keys that refer to files are refused.
 // If name is empty, the document must have one. Errors are as for [LoadFiles].

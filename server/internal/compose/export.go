@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Export returns a self-contained Compose document for an app. Loading it, in
-// any directory and environment, yields Normalize(spec), except that the content
+// Export returns a Compose file for an app that needs no other files. Loading it,
+// in any directory and environment, yields Normalize(spec), except that the content
 // of Compose secrets is replaced by keep_existing. Uploads are referenced by file
 // ID. The output is deterministic. A redacted spec is an error.
 func Export(name string, spec api.AppSpec, placement api.Placement, rollout api.RolloutPolicy) ([]byte, error) {

@@ -294,7 +294,8 @@ func (c *converter) checkKey(parent, key, at string, value any) bool {
 		return true
 	case exempt != "" && fmt.Sprint(value) == exempt:
 	case r.support == localOnly:
-		c.refuse(at, "not available in a self-contained document; inline the content or use the CLI")
+		c.refuse(at, "not available in a Compose file sent directly to the API or pasted into the console; "+
+			"inline the content or use the CLI")
 	case r.support == ignored:
 		c.warn(at, "ignored: %s", r.note)
 	default:

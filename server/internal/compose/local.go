@@ -49,8 +49,8 @@ func (c *converter) addBindSource(at, source string, mustExist bool) string {
 	switch _, uploaded := c.spec.FileKey(s.key); {
 	case uploaded && s.key == name:
 	case !c.allowsLocalFiles():
-		c.refuse(at, "a self-contained document cannot mount local files; "+
-			"use a named volume, a config with content, or the CLI")
+		c.refuse(at, "a Compose file sent directly to the API or pasted into the console "+
+			"cannot mount local files; use a named volume, a config with content, or the CLI")
 	case outsideProjectPattern.MatchString(name):
 		c.refuse(at, "the directory names _home and _parentN are reserved; rename %s", name)
 	default:
