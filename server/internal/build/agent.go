@@ -59,7 +59,8 @@ func (s *Service) updateRunning(ctx context.Context, id string, fn func(*store.T
 	})
 }
 
-// PostLog implements [api.PostBuildLog]. A request with nothing new does not write.
+// PostLog implements [api.PostBuildLog]. A request with no lines and no new strategy
+// does not write to the database.
 func (s *Service) PostLog(ctx context.Context, req api.PostBuildLogRequest) (res api.PostBuildLogResponse, err error) {
 	t, err := s.assignedTask(ctx, req.Task)
 	switch {
@@ -118,7 +119,8 @@ func (s *Service) ResolveBaseImage(
 }
 
 // checkNodeMayRead returns [api.NotFound] if a node that is not a builder asks for an
-// image of another app. The server cannot verify that the Dockerfile uses the image.
+// image of another app. Such a node could otherwise read any image, because the server
+// cannot verify that the Dockerfile uses it.
 func (s *Service) checkNodeMayRead(ctx context.Context, t task, image string) error {
 	repository, _, _ := strings.Cut(strings.TrimPrefix(image, api.RegistryHost+"/"), "@")
 	owner := api.RepositoryApp(repository)
@@ -179,7 +181,8 @@ var imageManifestTypes = []string{
 	"application/vnd.docker.distribution.manifest.v2+json", "application/vnd.oci.image.manifest.v1+json",
 }
 
-// PutManifest implements [api.PutBuildManifest]. The last manifest is the task's image.
+// PutManifest implements [api.PutBuildManifest]. The manifest that is pushed last
+// becomes the task's image.
 func (s *Service) PutManifest(
 	ctx context.Context, req api.PutBuildManifestRequest,
 ) (res api.ManifestDigest, err error) {

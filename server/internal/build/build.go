@@ -175,7 +175,8 @@ func (r Record) save(tx *store.Tx) error {
 	return nil
 }
 
-// sanitize prepares a message that may quote a node or a repository for storage.
+// sanitize makes a message printable and truncates it, because it may contain text
+// from a node or a git repository.
 func sanitize(message string) string { return api.Truncate(api.Printable(message), maxMessageBytes) }
 
 // vaultID returns the vault ID of a build's request or a task's input.

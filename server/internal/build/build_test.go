@@ -219,7 +219,7 @@ func TestAbnormalEndFreesTheBuilder(t *testing.T) {
 		f.Clock.Advance(api.TombstoneTTL)
 		must(0, f.Enroll.Purge(t.Context()))
 		if n := f.Count(t, `FROM nodes`) + f.Count(t, `FROM build_tasks WHERE node_id <> ''`); n > 0 {
-			t.Errorf("%d rows remain of the purged node", n)
+			t.Errorf("%d rows still refer to the purged node", n)
 		}
 	})
 }
@@ -330,7 +330,7 @@ func TestBaseImages(t *testing.T) {
 		if !f.want(f.start("shop", task), api.BuildRunning, "").Tasks[0].Reused {
 			t.Error("the image was not reused although its base image is unchanged")
 		}
-		// As if the reference had resolved to another image before.
+		// Simulate a base image that has changed since the earlier build.
 		f.Exec(t, `UPDATE build_tasks SET base_images = $1`, fmt.Sprintf(`{%q: %q}`, own, foreign))
 		f.want(f.start("shop", task), api.BuildQueued, "waiting for node builder")
 	})

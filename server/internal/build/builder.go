@@ -16,7 +16,7 @@ import (
 )
 
 // loadBuilder returns a node's settings, with the default concurrency filled in, and
-// the numbers of the concurrency slots in use. Each unfinished task occupies one.
+// the numbers of the build slots in use. Each unfinished task occupies one.
 func loadBuilder(tx *store.Tx, nodeID string) (settings api.BuilderSettings, slots []int, err error) {
 	err = tx.QueryRow(`SELECT settings FROM builders WHERE node_id = $1`, nodeID).Scan(store.JSON(&settings))
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {

@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 )
 
-// requirements is what a node needs to accept a build command.
+// requirements holds the tier and capabilities that a build command requires.
 var requirements = api.BuildImage.Requirements([]byte(`{}`))
 
 // minMemBytes is the lowest default memory limit of a build.
@@ -20,7 +20,7 @@ const minMemBytes = 64 << 20
 type candidate struct {
 	scheduler.Node
 	settings api.BuilderSettings
-	slots    []int // in use
+	slots    []int // build slots in use
 }
 
 // A verdict reports whether a node can run a task. Lower values are better.
@@ -94,6 +94,7 @@ func (c candidate) check(t taskSpec) (verdict, string) {
 	return ready, ""
 }
 
+// unsuitable returns why the node cannot run t until an operator acts, or "".
 func (c candidate) unsuitable(t taskSpec) string {
 	emulates := slices.ContainsFunc(c.settings.Platforms, func(p string) bool { return sameArch(p, t.Platform) })
 	switch {
@@ -116,6 +117,7 @@ func (c candidate) unsuitable(t taskSpec) string {
 	return ""
 }
 
+// unhealthy returns why the node temporarily cannot run t, or "".
 func (c candidate) unhealthy(t taskSpec) string {
 	h := c.Health
 	switch {

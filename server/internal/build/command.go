@@ -15,8 +15,8 @@ import (
 // Kinds implements [command.Observer].
 func (*Service) Kinds() []api.AnyKind { return []api.AnyKind{api.BuildImage} }
 
-// taskForCommand returns the task that c belongs to. Its ID is empty if the task was
-// deleted or has since been given another command.
+// taskForCommand returns the task that c belongs to. It returns the zero task if
+// the task was deleted or has since been given another command.
 func taskForCommand(tx *store.Tx, c command.Command) (task, error) {
 	return firstTask(tx, `WHERE t.node_id = $1 AND t.command_id = $2`, c.NodeID, c.ID)
 }
@@ -42,7 +42,7 @@ func (s *Service) CommandChanged(tx *store.Tx, c command.Command, to api.State, 
 	case to == api.Succeeded:
 		return s.acceptResult(tx, t, *result)
 	case to == api.Canceled && c.Reason == command.ReasonWithdrawn:
-		t.nodeID = "" // the queue chooses again
+		t.nodeID = "" // the queue chooses a node again
 		s.notify(tx, Topic)
 		return t.save(tx)
 	}
@@ -67,8 +67,8 @@ func describeFailure(c command.Command, to api.State, result *api.Result) (messa
 	return fmt.Sprintf("the build command for node %s was %s (%s)", c.Node, to, c.Reason), ""
 }
 
-// acceptResult ends a task whose command succeeded. The node cannot name an arbitrary
-// image: it must be the one that it pushed for this task.
+// acceptResult ends a task whose command succeeded. The reported image must be
+// the one that the node pushed for this task.
 func (s *Service) acceptResult(tx *store.Tx, t task, result api.Result) error {
 	var output api.BuildResult
 	if api.Unmarshal(result.Output, &output) != nil || t.digest == "" || output.Digest != t.digest {

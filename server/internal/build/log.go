@@ -16,7 +16,8 @@ const (
 	// maxLogBytes limits the log of a build. The oldest lines are dropped, because
 	// errors are at the end.
 	maxLogBytes = 2 << 20
-	// lineOverhead is added to the size of each line, which also limits their number.
+	// lineOverhead is added to the size of each line, so that maxLogBytes also limits
+	// the number of lines.
 	lineOverhead = 100
 
 	logPageLines    = 1000

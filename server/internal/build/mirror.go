@@ -21,7 +21,7 @@ const (
 )
 
 // startCopy starts a mirror task unless it is in progress. A task that was running
-// when the server stopped starts again, and skips the blobs that it has copied.
+// when the server stopped starts again, and skips the blobs that were already copied.
 func (q *Queue) startCopy(ctx context.Context, t task) error {
 	if q.copies[t.id] != nil {
 		return nil

@@ -20,8 +20,8 @@ func findForOperator(tx *store.Tx, id string) (Record, error) {
 	return r, auth.RequireApp(tx.CallerContext(), r.App, id)
 }
 
-// Load returns a build as the operator in tx.CallerContext sees it. The output and
-// errors of builders require the deploy scope, because they can show build arguments.
+// Load returns a build for the operator in tx.CallerContext. It includes the builders'
+// output and errors only with the deploy scope, because they can show build arguments.
 func (s *Service) Load(tx *store.Tx, id string) (api.Build, error) {
 	r, err := findForOperator(tx, id)
 	if err != nil {

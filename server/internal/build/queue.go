@@ -68,7 +68,8 @@ func (q *Queue) Run(ctx context.Context, interval time.Duration) {
 		if err != nil && ctx.Err() == nil {
 			q.cfg.Log.Error("background job failed; will retry", "job", "run build tasks", "err", err)
 		}
-		// Another server may crash between its commit and its nudge.
+		// With several servers, always poll: another server may crash after it
+		// commits a change but before it sends the notification.
 		if active > 0 || err != nil || q.cfg.Store.Bus().Shared() {
 			tick = time.After(interval)
 		}
@@ -84,7 +85,7 @@ func (q *Queue) Run(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// reset stops all copies and timers.
+// reset stops all mirroring and timers.
 func (q *Queue) reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -119,7 +120,7 @@ func (q *Queue) Reconcile(ctx context.Context) (active int, err error) {
 	return len(tasks), err
 }
 
-// dropEnded stops the copies and timers of the tasks that are no longer active.
+// dropEnded stops the mirroring and timers of the tasks that are no longer active.
 func (q *Queue) dropEnded(active []task) {
 	ended := func(id string, _ time.Time) bool {
 		return !slices.ContainsFunc(active, func(t task) bool { return t.id == id })
@@ -183,8 +184,8 @@ func (q *Queue) setWaiting(ctx context.Context, t task, message string) error {
 }
 
 // releaseCommand detaches the command from a task that ended before its command did.
-// A command that was not acknowledged is withdrawn. Otherwise, the agent is told to
-// cancel the build when it next posts its log.
+// A command that was not acknowledged is withdrawn. Otherwise, the response to the
+// agent's next log request cancels the build.
 func (q *Queue) releaseCommand(ctx context.Context, t task) error {
 	return q.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		detached, err := tx.ExecAffected(`UPDATE build_tasks SET command_id = '' WHERE id = $1 AND command_id = $2`,
@@ -264,7 +265,7 @@ func (q *Queue) assign(ctx context.Context, t task, now time.Time) error {
 }
 
 // dispatch queues the build command of a task. It does nothing if a previous leader
-// has taken a slot in the meantime. Two such transactions cannot both commit, because
+// has taken the chosen slot in the meantime. Two such transactions cannot both commit, because
 // queueing a command updates the node's row.
 func (q *Queue) dispatch(ctx context.Context, t task, c candidate) error {
 	return q.modify(ctx, t, func(tx *store.Tx, t task) error {
@@ -297,10 +298,10 @@ func (q *Queue) dispatch(ctx context.Context, t task, c candidate) error {
 	})
 }
 
-// reuse ends a task with the image of the latest task that had the same input, if that
-// image is still valid, and reports whether it did.
+// reuse ends a task with the image of the latest task with the same cache key, if that
+// image still exists and its base images are unchanged. It reports whether it did.
 func (q *Queue) reuse(ctx context.Context, t task) (bool, error) {
-	if t.inputKey == "" || t.Rebuild {
+	if t.cacheKey == "" || t.Rebuild {
 		return false, nil
 	}
 	var earlier task
@@ -310,7 +311,7 @@ func (q *Queue) reuse(ctx context.Context, t task) (bool, error) {
 		earlier, err = firstTask(tx, `
 			WHERE b.app = $1 AND t.service = $2 AND t.input_key = $3 AND t.state = 'succeeded'
 				AND (t.node_id = '' OR n.status = 'active' AND (t.on_builder OR t.node_id = $4))
-			ORDER BY t.id DESC`, t.app, t.service, t.inputKey, t.OwnNode)
+			ORDER BY t.id DESC`, t.app, t.service, t.cacheKey, t.OwnNode)
 		return err
 	})
 	if err != nil || earlier.id == "" {

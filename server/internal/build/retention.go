@@ -57,8 +57,8 @@ func (s *Service) DeleteApp(tx *store.Tx, app string) error {
 	return nil
 }
 
-// PurgeNode deletes a removed node's builder settings and detaches its tasks. It
-// reports whether there were any.
+// PurgeNode detaches a removed node's tasks or, once it has none, deletes its builder
+// settings. It reports whether it changed anything.
 func PurgeNode(tx *store.Tx, nodeID string) (changed bool, err error) {
 	changed, err = tx.ExecAffected(`UPDATE build_tasks SET node_id = '', input_key = '' WHERE node_id = $1`, nodeID)
 	if err != nil || changed {

@@ -25,7 +25,7 @@ type Task struct {
 
 	Platform string // such as linux/amd64
 	Context  api.Archive
-	Input    api.BuildInput // its salt is generated
+	Input    api.BuildInput // Salt is ignored; [Service.AddTasks] generates it
 	Timeout  time.Duration  // 0 means [api.DefaultBuildTimeout]
 	// ID of the node that the app's placement names, which may build the image even
 	// if it is not enabled as a builder. It may be empty.
@@ -71,18 +71,18 @@ func (t Task) spec() taskSpec {
 type task struct {
 	taskSpec
 	id, buildID, app, service string
-	inputKey                  string
+	cacheKey                  string // column input_key; see [Service.cacheKey]
 	state                     api.BuildState
 	message, detail           string
 	strategy                  api.BuildStrategy
 	nodeID, node              string
-	onBuilder                 bool
+	onBuilder                 bool // the node was an enabled builder when it got the task
 	slot                      int
 	commandID                 string
-	baseImages                map[string]string
+	baseImages                map[string]string // resolved image by reference
 	digest                    string
 	reused                    bool
-	logOffset                 int64
+	logOffset                 int64 // number of log lines received from the agent
 
 	createdAt, startedAt, endedAt int64
 }
@@ -102,7 +102,7 @@ func selectTasks(tx *store.Tx, clause string, args ...any) ([]task, error) {
 		return nil, fmt.Errorf("list build tasks: %w", err)
 	}
 	return store.Collect(rows, func(row store.Scanner) (t task, err error) {
-		err = row.Scan(store.JSON(&t.taskSpec), &t.id, &t.buildID, &t.app, &t.service, &t.inputKey, &t.state,
+		err = row.Scan(store.JSON(&t.taskSpec), &t.id, &t.buildID, &t.app, &t.service, &t.cacheKey, &t.state,
 			&t.message, &t.detail, &t.strategy, &t.nodeID, &t.node, &t.onBuilder, &t.slot, &t.commandID,
 			store.JSON(&t.baseImages), &t.digest, &t.reused, &t.logOffset, &t.createdAt, &t.startedAt, &t.endedAt)
 		return t, err
@@ -113,7 +113,7 @@ func tasksOf(tx *store.Tx, buildID string) ([]task, error) {
 	return selectTasks(tx, `WHERE t.build_id = $1 ORDER BY t.id`, buildID)
 }
 
-// firstTask returns the first task that clause selects, or one with an empty ID.
+// firstTask returns the first task that clause selects, or the zero task.
 func firstTask(tx *store.Tx, clause string, args ...any) (task, error) {
 	found, err := selectTasks(tx, clause+` LIMIT 1`, args...)
 	if len(found) == 0 {
@@ -170,7 +170,7 @@ func (t task) title() string {
 	return fmt.Sprintf("service %s (%s)", t.service, t.Platform)
 }
 
-// AddTasks gives a build at [StageFetch] all of its tasks. The build reaches
+// AddTasks adds all tasks at once to a build at [StageFetch]. The build reaches
 // [StageDeploy] once they have succeeded, and fails as soon as one fails.
 func (s *Service) AddTasks(tx *store.Tx, id string, tasks []Task) error {
 	r, err := s.lock(tx, id)
@@ -191,7 +191,7 @@ func (s *Service) AddTasks(tx *store.Tx, id string, tasks []Task) error {
 
 func (s *Service) addTask(tx *store.Tx, buildID string, t Task) error {
 	id, spec := tx.NewID("tsk"), t.spec()
-	key, err := s.inputKey(tx, t)
+	key, err := s.cacheKey(tx, t)
 	if err != nil {
 		return err
 	}
@@ -220,9 +220,10 @@ func (s *Service) addTask(tx *store.Tx, buildID string, t Task) error {
 	return nil
 }
 
-// inputKey returns a keyed hash of everything that determines a task's image, or ""
-// if the image can change while the input does not.
-func (s *Service) inputKey(tx *store.Tx, t Task) (key string, err error) {
+// cacheKey returns an HMAC of everything that determines a task's image, so that a
+// later task with the same key can reuse the image. It returns "" for a task that
+// mirrors a tag, because the tag can move.
+func (s *Service) cacheKey(tx *store.Tx, t Task) (key string, err error) {
 	var content string
 	if t.MirrorOf == "" {
 		content, err = file.ContentID(tx, t.Context.FileID)
@@ -357,9 +358,10 @@ func OwnNode(tx *store.Tx, buildID string) (nodeID string, err error) {
 	return nodeID, nil
 }
 
-// BaseImages returns the references to the built-in registry that a build's tasks
-// used, and the repositories that the build inherited from an earlier one. It returns
-// nothing if the build does not exist.
+// BaseImages returns the base images in the built-in registry that a build's tasks
+// used. If a webhook started the build, it also returns the names of the repositories
+// that the build was allowed to read because the previous revision used them (see
+// [registry.Access.Allow]). It returns nothing if the build does not exist.
 func BaseImages(tx *store.Tx, buildID string) (references []string, err error) {
 	found, err := selectRecords(tx, `WHERE id = $1`, buildID)
 	if err != nil || len(found) == 0 {

@@ -10,7 +10,7 @@ import (
 type Access struct {
 	// Apps are the apps whose repositories may be read. Nil allows all.
 	Apps []string `json:"apps,omitzero"`
-	// Repositories may also be read. See [Access.Allow].
+	// Repositories are additional repositories that may be read. See [Access.Allow].
 	Repositories []string `json:"repositories,omitempty"`
 	// Webhook is true if a webhook started the deploy. It selects the error message.
 	Webhook bool `json:"webhook,omitempty"`

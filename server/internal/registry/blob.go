@@ -11,7 +11,7 @@ import (
 	godigest "github.com/opencontainers/go-digest"
 )
 
-// maxSmallObjectBytes limits how much is read of a link or an upload's state.
+// maxSmallObjectBytes limits the size of a link or of an upload's state file.
 const maxSmallObjectBytes = 1 << 10
 
 // HasBlob reports whether a repository contains a layer or configuration. If so,
@@ -58,7 +58,7 @@ func (s *Service) write(ctx context.Context, name string, data []byte) error {
 	return storageError(blob.WriteObject(ctx, s.cfg.Storage, name, data))
 }
 
-// link adds a digest to links. The caller must hold off garbage collection.
+// link adds a digest to links. The caller must hold [gcLock].
 func (s *Service) link(ctx context.Context, links linkDir, digest string) error {
 	if err := s.write(ctx, links.link(digest), []byte(digest)); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (s *Service) link(ctx context.Context, links linkDir, digest string) error 
 }
 
 // touch marks a link as used now, which protects its content from garbage collection
-// for [gracePeriod]. The caller must hold off garbage collection.
+// for [gracePeriod]. The caller must hold [gcLock].
 func (s *Service) touch(ctx context.Context, link string) error {
 	return storageError(s.cfg.Storage.Touch(ctx, link, s.cfg.Clock()))
 }
@@ -132,7 +132,8 @@ type Usage struct {
 	measuredAt time.Time
 }
 
-// usageMaxAge is how long [Service.Usage] may miss the changes of other servers.
+// usageMaxAge is how long [Service.Usage] caches its result if other servers may
+// change the storage.
 const usageMaxAge = time.Minute
 
 // Usage measures the stored blobs. The result is cached until they change.

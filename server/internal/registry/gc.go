@@ -69,7 +69,7 @@ type collector struct {
 	cutoff      time.Time // content that was last used after this is recent
 	repos       map[string]listing
 
-	// The sets hold the digests of all repositories.
+	// These sets of digests span all repositories.
 	referenced contents        // reachable from a tag or an owner
 	recent     contents        // reachable from recently used content
 	unlinked   map[string]bool // manifests that were removed from a repository

@@ -67,7 +67,7 @@ func TestPruneSkipsOperationsInProgress(t *testing.T) {
 	must(io.WriteString(bodyWriter, "sl"))
 	f.Clock.Advance(pastGrace)
 
-	// A push finds that it can skip its blobs, and a deploy resolves a tag.
+	// Simulate a push that checks for existing blobs, and a deploy that resolves a tag.
 	f.want(200, "", "HEAD", "/v2/shop/blobs/"+digestOf("skipped"), "")
 	f.want(200, "", "HEAD", "/v2/shop/blobs/"+must(skipped.ConfigName()).String(), "")
 	f.wantImage("shop/web:1", true)

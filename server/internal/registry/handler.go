@@ -135,8 +135,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	writeError(w, rt, e)
 }
 
-// authenticate accepts an operator token as a bearer token, or as the password
-// of any user. It does not accept console sessions.
+// authenticate accepts an operator token as a bearer token, or as the basic
+// authentication password with any user name. It does not accept console sessions.
 func (h *Handler) authenticate(r *http.Request) (auth.Operator, error) {
 	_, token, _ := r.BasicAuth()
 	if scheme, value, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
@@ -333,8 +333,8 @@ func (h *Handler) deleteManifest(r request) error {
 	return err
 }
 
-// created reports new content. Like all locations, its URL is relative, so that
-// it is correct behind a reverse proxy.
+// created responds with status 201. Like every Location header of the registry, the
+// URL is relative, so that it is correct behind a reverse proxy.
 func (r request) created(kind, digest string) {
 	r.w.Header().Set("Location", "/v2/"+r.repository+"/"+kind+"/"+digest)
 	r.w.Header().Set("Docker-Content-Digest", digest)

@@ -107,9 +107,9 @@ func TestInterruptedUploadResumes(t *testing.T) {
 	f.want(416, "byte 4", "PATCH", location, "0123", "Content-Range", "0-3")
 
 	body := io.MultiReader(strings.NewReader("45"), iotest.ErrReader(io.ErrUnexpectedEOF))
-	cut := httptest.NewRequest("PATCH", location, body)
-	cut.SetBasicAuth("", f.token)
-	registry.NewHandler(f.Registry, f.Operators, f.Audit).ServeHTTP(httptest.NewRecorder(), cut)
+	interrupted := httptest.NewRequest("PATCH", location, body)
+	interrupted.SetBasicAuth("", f.token)
+	registry.NewHandler(f.Registry, f.Operators, f.Audit).ServeHTTP(httptest.NewRecorder(), interrupted)
 
 	f = serve(t, f.Restarted())
 	if got := f.want(204, "", "GET", location, "").Get("Range"); got != "0-5" {

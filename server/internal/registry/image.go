@@ -142,8 +142,8 @@ func (s *Service) image(
 	return image, err
 }
 
-// pushedAt returns when a manifest was last pushed. Earlier versions recorded that as
-// the time of its directory, which a copy to S3 does not have.
+// pushedAt returns when a manifest was last pushed. If no time is recorded, it
+// uses the modification time of the manifest's directory or, on S3, of its link.
 func (s *Service) pushedAt(ctx context.Context, repo, digest string) (time.Time, error) {
 	links := manifestLinks(repo)
 	text, err := s.readSmallObject(ctx, links.pushedAt(digest))

@@ -70,8 +70,8 @@ type listing struct {
 	uploads          map[string]int64 // size in bytes, by ID
 }
 
-// listRepositories lists the repository root and those below it, by name. An empty
-// root lists all repositories.
+// listRepositories lists the repository named root and the repositories nested in
+// it, by name. An empty root lists all repositories.
 func (s *Service) listRepositories(ctx context.Context, root string) (map[string]listing, error) {
 	objects, err := s.cfg.Storage.List(ctx, repositoryDir(root))
 	repos := map[string]listing{}

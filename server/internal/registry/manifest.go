@@ -23,7 +23,7 @@ import (
 )
 
 // maxManifestBytes is the size that the OCI distribution specification
-// recommends supporting. It also limits the configurations that are parsed.
+// recommends supporting. It also limits the size of image configurations.
 const maxManifestBytes = 4 << 20
 
 // Manifest describes a stored image manifest or index.
@@ -73,7 +73,7 @@ func parseManifest(content []byte) (*manifest, error) {
 		if err := validateDigest(ref.Digest.String()); err != nil {
 			return nil, err
 		}
-		// An engine would download such a layer from anywhere.
+		// A container engine would download a foreign layer from an arbitrary URL.
 		if len(ref.URLs) > 0 || ref.MediaType == schema2.MediaTypeForeignLayer {
 			return nil, api.Errorf(api.Invalid,
 				"%s is a foreign layer; the registry accepts only images that contain all of their layers", ref.Digest)
@@ -115,7 +115,9 @@ func (s *Service) loadManifest(ctx context.Context, repo, digest string) (*manif
 	}
 	m, err := parseManifest(content)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %v", errMissing, digest, err) // not stored by this package
+		// Pushes are validated, so another tool must have written this manifest.
+		// Treat it as missing.
+		return nil, fmt.Errorf("%w: %s: %v", errMissing, digest, err)
 	}
 	s.manifests.add(digest, m)
 	return m, nil
@@ -222,8 +224,7 @@ func (s *Service) PutManifest(ctx context.Context, repo, mediaType string, conte
 	return m, err
 }
 
-// putManifest implements [Service.PutManifest]. The caller must hold off garbage
-// collection.
+// putManifest implements [Service.PutManifest]. The caller must hold [gcLock].
 func (s *Service) putManifest(ctx context.Context, repo, mediaType string, content []byte) (Manifest, error) {
 	if len(content) > maxManifestBytes {
 		return Manifest{}, api.Errorf(api.TooLarge, "the manifest exceeds %d bytes", maxManifestBytes)
@@ -268,7 +269,7 @@ func (s *Service) checkLinked(ctx context.Context, links linkDir, references []v
 			return storageError(err)
 		}
 		if size != ref.Size {
-			// If the stored blob is at fault, the next push replaces it.
+			// Delete the stored blob if it is corrupt, so that the next push replaces it.
 			return errors.Join(s.removeIfCorrupt(ctx, digest), api.Errorf(api.Invalid,
 				"the manifest declares %d bytes for %s, but the registry has %d; push the image again",
 				ref.Size, digest, size))
@@ -281,7 +282,8 @@ func (s *Service) checkLinked(ctx context.Context, links linkDir, references []v
 // result depends only on the set of digests. It returns [api.NotFound] if a
 // manifest is missing, and [api.Invalid] if it has no platform.
 func (s *Service) PutIndex(ctx context.Context, repo string, digests []string) (Manifest, error) {
-	// Podman and older Docker engines expect the formats to match.
+	// Podman and older Docker engines expect an index to have the same format
+	// (Docker or OCI) as its manifests.
 	index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: manifestlist.MediaTypeManifestList}
 	for _, digest := range slices.Compact(slices.Sorted(slices.Values(digests))) {
 		m, err := s.Resolve(ctx, api.InternalImage(repo, digest), Access{})

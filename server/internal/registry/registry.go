@@ -52,8 +52,8 @@ func (s *Service) withoutGC(ctx context.Context, fn func(context.Context) error)
 	return s.cfg.Store.WithLock(ctx, gcLock, store.LockShared, fn)
 }
 
-// withTags is like withoutGC, and also serializes changes to a repository's tags. A
-// client that disconnects does not cancel fn, which would leave its outcome unknown.
+// withTags is like withoutGC, and also serializes changes to a repository's tags. fn
+// is not canceled if the client disconnects, because its outcome would be unknown.
 func (s *Service) withTags(ctx context.Context, repo string, fn func(context.Context) error) error {
 	return s.withoutGC(ctx, func(ctx context.Context) error {
 		return s.cfg.Store.WithLock(ctx, "registry tags "+repo, store.LockExclusive|store.LockNoCancel, fn)

@@ -89,7 +89,7 @@ func (s *Service) checkComplete(ctx context.Context, name imageName, root string
 			return storageError(err)
 		}
 		if err != nil || o.Size != size {
-			// Otherwise the push that should repair the image would skip the blob.
+			// Delete a corrupt blob, or a push meant to repair the image would skip it.
 			if err := s.removeIfCorrupt(ctx, digest); err != nil {
 				return err
 			}

@@ -50,7 +50,7 @@ func testSharedStorage(t *testing.T, a, b *fixture) {
 	}
 	b.remove("shop/web:1")
 	must(b.Registry.Prune(t.Context(), api.PruneImagesRequest{All: true}))
-	a.wantImage("shop/web@"+idOf(image), false) // although it has cached the manifest
+	a.wantImage("shop/web@"+idOf(image), false) // although server a has cached the manifest
 	if left := must(a.Config.RegistryStorage.List(t.Context(), "")); len(left) > 0 {
 		t.Errorf("storage = %v, want it empty", left)
 	}

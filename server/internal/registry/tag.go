@@ -28,9 +28,9 @@ func (s *Service) tagDigest(ctx context.Context, repo, tag string) (string, erro
 	return digest, nil
 }
 
-// IsTrusted reports whether reference, which resolved to image, is beyond the control
-// of deploy tokens: it has a digest, or image is the last image that an admin pushed
-// to the tag.
+// IsTrusted reports whether a deploy token cannot have chosen the image that reference
+// resolved to. That is the case if reference has a digest, or if image is the last one
+// that an admin pushed to the tag.
 func (s *Service) IsTrusted(ctx context.Context, reference, image string) (bool, error) {
 	name, err := parseName(reference)
 	if err != nil || name.digest != "" {
@@ -110,8 +110,9 @@ func (s *Service) setTag(ctx context.Context, repo, tag, digest string) error {
 
 // moveTags points tags at digest, or removes them if digest is empty, and
 // commits e with the request's audit entry and its response, res. On failure it
-// restores the tags, unless the commit may have succeeded: a retry would then get
-// res for a change that was undone. Call it in [Service.withTags].
+// restores the tags, unless the commit may have succeeded: an idempotent retry
+// would then replay res for a change that was undone.
+// Call it in [Service.withTags].
 func (s *Service) moveTags(
 	ctx context.Context, repo string, tags []string, digest string, res any, e api.Event,
 ) (err error) {

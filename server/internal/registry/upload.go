@@ -32,9 +32,9 @@ const (
 	uploadStateFile = "state"
 )
 
-// UploadStatus returns how much of a blob the repository has for a session,
-// such as a build task. A blob that the repository already contains is complete,
-// and is protected from garbage collection for [gracePeriod].
+// UploadStatus returns how much of a blob has been uploaded. session identifies the
+// uploader, such as a build task. A blob that the repository already contains is
+// complete, and is protected from garbage collection for [gracePeriod].
 func (s *Service) UploadStatus(ctx context.Context, repo, session, digest string) (status api.Transfer, err error) {
 	err = s.withUpload(ctx, repo, sessionUploadID(session, digest), 0, func(ctx context.Context, u *upload) error {
 		status, err = u.status(ctx, digest)
@@ -96,7 +96,7 @@ func (s *Service) AppendUpload(
 
 func newUploadID() string { return uuid.NewV4().String() }
 
-// sessionUploadID derives an ID, so that no record of the upload is needed.
+// sessionUploadID derives an upload's ID, so that the ID need not be stored.
 func sessionUploadID(session, digest string) string {
 	return godigest.FromString(session + " " + digest).Encoded()
 }
@@ -225,9 +225,10 @@ func (u *upload) commit(ctx context.Context, digest string) error {
 	if godigest.NewDigest(godigest.SHA256, u.sum).String() != digest {
 		return api.Errorf(api.Invalid, "the uploaded content does not match %s and was discarded", digest)
 	}
-	// The link comes first and protects the blob from garbage collection, so the lock
-	// is not held during a long copy. The state is deleted first because the blob may
-	// be a hard link to the staging file, which then must not change.
+	// Write the link before the blob. The link protects the blob from garbage
+	// collection, so gcLock need not be held during a long copy. Also delete the
+	// upload's state now, so that nothing can append to the staging file: the blob may
+	// be a hard link to it.
 	err := s.withoutGC(ctx, func(ctx context.Context) error {
 		return cmp.Or(s.link(ctx, blobLinks(u.repo), digest), s.cfg.Storage.Delete(ctx, u.name(uploadStateFile)))
 	})

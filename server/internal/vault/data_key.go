@@ -11,10 +11,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// dataKeyID identifies the key for data that is stored outside the vault. A key
-// rotation cannot re-encrypt such data, so it re-encrypts this key without
-// changing it. The key is created at first start, so that every backup contains
-// it.
+// dataKeyID is the vault ID of the data key, which protects data that is stored
+// outside the vault. A key rotation cannot reach such data, so it re-encrypts the
+// data key but never replaces it. The data key is created at first start, so that
+// every backup contains it.
 const dataKeyID = "vault/data-key"
 
 // ErrDecrypt reports that a ciphertext was modified, or was encrypted by another

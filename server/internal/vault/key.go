@@ -68,7 +68,7 @@ func (k key) open(id string, sealed []byte) ([]byte, error) {
 	return plaintext, nil
 }
 
-// vaultKeyPrefix starts the ID to which an encrypted vault key is bound.
+// vaultKeyPrefix precedes a vault key's ID in the [additionalData] of its ciphertext.
 const vaultKeyPrefix = "vault/key/"
 
 // storeVaultKey stores k, encrypted with secretKey.

@@ -63,7 +63,7 @@ func encodeKeys(keys []key) (data []byte) {
 
 func (f keyFile) write(keys ...key) error { return durable.Write(string(f), encodeKeys(keys), 0o600) }
 
-// keys is like read for a file on which the database depends.
+// keys is like read, but its errors explain how to recover the file.
 func (f keyFile) keys() ([]key, error) {
 	keys, err := f.read()
 	if err != nil {

@@ -84,8 +84,10 @@ func (v *Vault) createFile(ctx context.Context, readErr error) (keys []key, err 
 	return keys, v.file.write(keys...)
 }
 
-// createFirstKeys creates the data key and a vault key, unless they exist. If two
-// servers do so at once, the insert makes one of them retry its transaction.
+// createFirstKeys initializes an empty vault. It generates the first vault key, which
+// encrypts the values in the vault, and stores the data key (see [dataKeyID]) as the
+// first value. If two servers do so at once, their inserts conflict and one of them
+// retries its transaction.
 func createFirstKeys(tx *store.Tx, secretKey key) error {
 	k := newKey()
 	inserted, err := tx.ExecAffected(`INSERT INTO vault (id, key_id, sealed) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,

@@ -10,9 +10,9 @@ import (
 )
 
 // Rekey handles [api.RekeySecrets]. It re-encrypts all values with a new vault key,
-// which is encrypted with the first key in the secret key file. A vault from [Open]
-// replaces that key too. The old keys are retained until nothing needs them, so
-// [Vault.Start] can resume after an interruption.
+// which is encrypted with the first key in the secret key file. If the vault was
+// opened with [Open], Rekey also replaces the secret key. The old keys are retained
+// until nothing needs them, so [Vault.Start] can resume after an interruption.
 func (v *Vault) Rekey(ctx context.Context, _ api.RekeySecretsRequest) (res api.SecretKey, err error) {
 	ctx = context.WithoutCancel(ctx) // finish even if the client disconnects
 	v.rekeyMu.Lock()
@@ -72,8 +72,8 @@ func (v *Vault) activate(tx *store.Tx, k, secretKey key) error {
 	return v.reencrypt(tx, k, dataKeyID)
 }
 
-// finishRekey moves all values to the current vault key and deletes the old keys.
-// Several servers may run it at once.
+// finishRekey re-encrypts all values with the current vault key and deletes the old
+// keys. Several servers may run it at once.
 func (v *Vault) finishRekey(ctx context.Context, secretKeys []key) error {
 	for done := false; !done; {
 		err := v.store.Update(ctx, func(tx *store.Tx) (err error) {

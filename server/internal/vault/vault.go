@@ -4,7 +4,8 @@
 //
 // Values are encrypted with a vault key. That key is in the database too, so that
 // every server has it, and is encrypted with the secret key, which is in a file
-// outside the database.
+// outside the database. A third key, the data key, is stored as a value in the
+// vault. It protects data that is stored elsewhere; see [Vault.Encrypt].
 package vault
 
 import (
@@ -86,15 +87,15 @@ func Delete(tx *store.Tx, id string) error {
 }
 
 // Verify checks that the secret key file at path decrypts everything in the vault.
-// It returns the part of the file that is needed for that, and the number of values
-// stored with [Vault.Put].
+// It returns the file's content without unused keys, and the number of values stored
+// with [Vault.Put].
 func Verify(tx *store.Tx, path string) (content []byte, values int, err error) {
 	v := Existing(path)
 	keys, err := v.vaultKeys(tx)
 	if err != nil {
 		return nil, 0, err
 	}
-	if content, err = v.contentFor(tx); err != nil {
+	if content, err = v.minimalKeyFile(tx); err != nil {
 		return nil, 0, err
 	}
 	rows, err := tx.Query(`SELECT id, key_id, sealed FROM vault`)
@@ -122,9 +123,9 @@ func Verify(tx *store.Tx, path string) (content []byte, values int, err error) {
 	return content, values, rows.Err()
 }
 
-// contentFor returns the content of a secret key file that has exactly the keys
+// minimalKeyFile returns the content of a secret key file with exactly the keys
 // needed to decrypt the vault keys in tx.
-func (v *Vault) contentFor(tx *store.Tx) ([]byte, error) {
+func (v *Vault) minimalKeyFile(tx *store.Tx) ([]byte, error) {
 	ids, err := tx.QueryStrings(`SELECT DISTINCT secret_key_id FROM vault_keys ORDER BY secret_key_id`)
 	if err != nil {
 		return nil, err
