@@ -1,6 +1,7 @@
 // Package link is the agent's HTTP client for the server. It handles CA pinning,
 // forward proxies, request signing for TLS-intercepting proxies ("signed mode"),
 // event streams and clock skew, and shares a single connection when possible.
+// It is unrelated to the links between services and managed databases.
 package link
 
 import (
@@ -286,7 +287,7 @@ func (l *Link) get(ctx context.Context, path string, header http.Header, http1 b
 		return nil, err
 	}
 	r.Header = header.Clone()
-	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would hide the bytes sent
+	r.Header.Set("Accept-Encoding", "identity") // the caller needs the file's exact bytes
 	w := &watchdog{
 		RoundTripper: headerTransport{c.HTTP.Transport.(protocolSwitch).pick(http1), c.Header},
 		openTimeout:  downloadIdleTimeout,

@@ -13,7 +13,7 @@ import (
 )
 
 // Dials are limited only during the first minute of an outage. Suppressing a
-// later one could delay recovery.
+// later dial could delay recovery.
 func TestDialLimitDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errRefused := errors.New("connection refused")

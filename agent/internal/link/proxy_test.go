@@ -17,8 +17,8 @@ import (
 	"golang.org/x/net/http/httpproxy"
 )
 
-// NO_PROXY must match the same hosts as in other Go programs. Entries that they
-// silently ignore must be reported.
+// NO_PROXY must match the same hosts as in other Go programs. Invalid entries,
+// which those programs silently ignore, must be reported.
 func TestNoProxyMatchesHTTPProxy(t *testing.T) {
 	servers := []string{
 		"https://cp.corp", "https://cp.corp:8443", "https://corp",

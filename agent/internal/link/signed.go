@@ -61,7 +61,7 @@ func (s signingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
-	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would hide the signed bytes
+	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would change the signed bytes
 	sentAt := s.link.cfg.Clock()
 	if err := seal.SignRequest(r, s.key, s.link.Now()); err != nil {
 		return nil, err
@@ -83,8 +83,8 @@ func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
 }
 
 // chunkInterval spaces the chunk requests of all transfers in signed mode. The
-// server accepts 4096 signed requests per minute from a node, and heartbeats must
-// not be crowded out. With chunks of 896 KiB, it allows about 36 MB/s.
+// server accepts 4096 signed requests per minute from a node, and some must remain
+// for heartbeats. With chunks of 896 KiB, this interval allows about 36 MB/s.
 const chunkInterval = 25 * time.Millisecond
 
 // ThrottleChunk waits until the next request of a chunked transfer may start, or

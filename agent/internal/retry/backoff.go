@@ -61,8 +61,9 @@ func (j *Jitter) UpTo(limit time.Duration) time.Duration {
 // which was err. The delay is uniform between one second and a limit that
 // doubles from two seconds to [MaxBackoff].
 //
-// A Retry-After header takes precedence, up to [api.SlowRetryInterval]. Only the
-// server itself, not an intermediary, can demand slow retries by error code.
+// A Retry-After header takes precedence, up to [api.SlowRetryInterval]. If the
+// server returned an error whose action is [api.ActionRetrySlowly], such as
+// [api.UpgradeRequired], the delay is exactly that interval.
 func (j *Jitter) Backoff(err error, failures int) time.Duration {
 	var retryAfter time.Duration
 	if apiErr, ok := errors.AsType[*api.Error](err); ok {

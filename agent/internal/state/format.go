@@ -11,7 +11,7 @@ import (
 
 // formatPrefix starts the name of an empty file, such as format-2, that marks the
 // format of the state directory. The number is in the name so that it cannot be
-// corrupted. Launchers of every version read it, so the convention is frozen.
+// corrupted. Launchers of every version read it, so the naming must not change.
 const formatPrefix = "format-"
 
 // ErrUnsupportedFormat is returned for a state directory that another version of
@@ -21,9 +21,9 @@ var ErrUnsupportedFormat = errors.New("unsupported state format")
 // Formats returns the state formats that this version can read.
 //
 // A change that older versions would misread needs a new format. The version that
-// introduces it must go on using the old format while it is on trial, because the
-// launcher may roll back to the previous version. It may create the marker and
-// migrate only once its upgrade is confirmed.
+// introduces it must keep using the old format until its upgrade is confirmed,
+// because until then the launcher may roll back to the previous version. Only
+// afterward may it create the marker and migrate.
 func Formats() []int { return []int{1} }
 
 // Format returns the format of the state directory at path: the highest number that

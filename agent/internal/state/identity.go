@@ -122,8 +122,8 @@ func (id *Identity) ValidUntil() time.Time { return id.leaf.NotAfter }
 
 // RenewAt returns when to renew the certificate: after 45% to 55% of its
 // lifetime, so that nodes that joined together do not renew together. The
-// result is fixed for a given certificate. backdate is how long NotBefore
-// precedes the time of issue.
+// result is fixed for a given certificate. backdate is the time between
+// NotBefore and the actual time of issue.
 func (id *Identity) RenewAt(backdate time.Duration) time.Time {
 	issued := id.leaf.NotBefore.Add(backdate)
 	lifetime := id.leaf.NotAfter.Sub(issued)

@@ -109,7 +109,7 @@ func TestRenewedCertificateMustBeForTheNewKeyAndThisNode(t *testing.T) {
 // After a renewal and a restart, data sealed to the previous key can be
 // decrypted, but not data sealed to older keys.
 func TestOpenUsesPreviousKey(t *testing.T) {
-	f, a, info := open(t), newAuthority(t), seal.Info("here")
+	f, a, info := open(t), newAuthority(t), seal.Info("purpose")
 	id := a.identity("node_1")
 	var sealed [][]byte
 	for range 3 {
@@ -132,7 +132,7 @@ func TestOpenUsesPreviousKey(t *testing.T) {
 			t.Errorf("key from %d renewals ago: Open() = %q, %v; want success = %t", 2-i, text, err, wantOK)
 		}
 	}
-	if _, err := id.Open(seal.Info("there"), sealed[2]); !errors.Is(err, api.Invalid) {
+	if _, err := id.Open(seal.Info("other purpose"), sealed[2]); !errors.Is(err, api.Invalid) {
 		t.Errorf("Open() with different info = %v, want invalid", err)
 	}
 }

@@ -40,26 +40,27 @@ func (d *Dir) Peers() (p Peers, err error) {
 }
 
 // SavePeers replaces the stored document. If that fails, for example on a full disk,
-// and p withdraws a peer's access, it makes the old document unreadable, so that a
+// and p removes a peer's access, it makes the old document unreadable, so that a
 // restart cannot restore that access.
 func (d *Dir) SavePeers(p Peers) error {
 	err := d.write(peersFile, p)
 	if err == nil {
 		return nil
 	}
-	if old, _ := d.Peers(); old.grantsMoreThan(p) { // old is empty if the file is unreadable
+	if old, _ := d.Peers(); p.removesAccess(old) { // old is empty if the file is unreadable
 		err = errors.Join(err, os.Truncate(d.Path(peersFile), 0))
 	}
 	return err
 }
 
-// grantsMoreThan reports whether p has a peer or a gateway that other lacks.
-func (p Peers) grantsMoreThan(other Peers) bool {
+// removesAccess reports whether replacing old with p removes a peer, or makes a
+// gateway an ordinary peer.
+func (p Peers) removesAccess(old Peers) bool {
 	isGateway := map[string]bool{}
-	for _, peer := range other.Peers {
+	for _, peer := range p.Peers {
 		isGateway[peer.PublicKey] = peer.Gateway
 	}
-	return slices.ContainsFunc(p.Peers, func(peer api.MeshPeer) bool {
+	return slices.ContainsFunc(old.Peers, func(peer api.MeshPeer) bool {
 		gateway, listed := isGateway[peer.PublicKey]
 		return !listed || peer.Gateway && !gateway
 	})

@@ -6,7 +6,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestGrantsMoreThan(t *testing.T) {
+func TestRemovesAccess(t *testing.T) {
 	old := Peers{Peers: []api.MeshPeer{{PublicKey: "a", Gateway: true}}}
 	for name, tc := range map[string]struct {
 		peers []api.MeshPeer
@@ -16,8 +16,8 @@ func TestGrantsMoreThan(t *testing.T) {
 		"new key":               {[]api.MeshPeer{{PublicKey: "b", Gateway: true}}, true},
 		"no longer a gateway":   {[]api.MeshPeer{{PublicKey: "a"}}, true},
 	} {
-		if got := old.grantsMoreThan(Peers{Peers: tc.peers}); got != tc.want {
-			t.Errorf("%s: grantsMoreThan() = %v, want %v", name, got, tc.want)
+		if got := (Peers{Peers: tc.peers}).removesAccess(old); got != tc.want {
+			t.Errorf("%s: removesAccess() = %v, want %v", name, got, tc.want)
 		}
 	}
 }

@@ -294,7 +294,7 @@ func (d *Dir) Reset() error {
 
 // deleteAppSecrets makes the stored revisions and encrypted downloads unreadable
 // and deletes read-only mounted files, configs, secrets, uploaded TLS keys and the
-// mesh key. Writable data stays.
+// mesh key. It retains writable data.
 func (d *Dir) deleteAppSecrets() error {
 	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/*")
 	if len(names) > 0 {
