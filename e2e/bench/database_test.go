@@ -86,7 +86,7 @@ func BenchmarkDatabaseMemory(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	agentPID, serverPID := strings.TrimSpace(string(children)), strconv.Itoa(bed.Server.Process.PID())
+	agentPID, serverPID := strings.TrimSpace(string(children)), strconv.Itoa(bed.Server.ServerProcess.PID())
 	run := func(addedMiB int) (dumpMiB int64, agent, server float64) {
 		// The rows of pgbench compress too well to make a large dump.
 		bed.SQL(fmt.Sprintf("INSERT INTO noise SELECT gen_random_bytes(1024) FROM generate_series(1, %d)",

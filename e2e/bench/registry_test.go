@@ -106,7 +106,7 @@ func BenchmarkRegistryPull(b *testing.B) {
 		bed.Engine.Docker("pull", baselineImage)
 		return time.Since(start).Seconds()
 	}
-	agentPID, serverPID := strconv.Itoa(bed.Node.Process.PID()), strconv.Itoa(bed.Server.Process.PID())
+	agentPID, serverPID := strconv.Itoa(bed.Node.Process.PID()), strconv.Itoa(bed.Server.ServerProcess.PID())
 	viaAgent("small", small)
 	agentSmall, serverSmall := peakMiB(b, agentPID), peakMiB(b, serverPID)
 	var pulls, baselines []float64

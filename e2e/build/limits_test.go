@@ -79,7 +79,7 @@ func TestBuildSurvivesServerCrash(t *testing.T) {
 	writeShop(b, "v1", "RUN echo step-$((1+1)) && sleep 8 && echo step-$((1+2))")
 	b.Beckon("deploy", "--detach")
 	waitForLog(t, b, "shop", "step-2")
-	b.Server.Process.Kill()
+	b.Server.ServerProcess.Kill()
 	b.Server.Start("")
 	b.WaitForResponse(8080, "v1")
 	wantContains(t, "the log", b.Beckon("build", "logs", "shop"), "step-2", "step-3")

@@ -281,7 +281,7 @@ func startTwoServers(ts *testscript.TestScript) {
 		})
 	}
 	s.cluster.Start("")
-	s.processes["server"] = s.cluster.Process
+	s.processes["server"] = s.cluster.ServerProcess
 	ts.Setenv("BECKON_TOKEN", s.cluster.Token)
 	ts.Setenv("BECKON_PROXY_CA", s.cluster.ProxyCA)
 }

@@ -161,8 +161,8 @@ func (f *batchFixture) addRow(start time.Time, what string, state api.BatchState
 	})
 }
 
-// testPauseOnFailure kills the server as a failed command pauses its batch. It
-// returns the batch ID.
+// testPauseOnFailure kills the server right after it stores the failed result that
+// pauses a batch. It returns the batch ID.
 func (f *batchFixture) testPauseOnFailure() (id string) {
 	start, req := time.Now(), restartBatch(api.App{ID: "app_none", Name: "none"})
 	req.MaxFailures, req.LateJoiners = 1, true

@@ -50,7 +50,7 @@ var operations = []operation{
 	{"remove", remove, map[string]int{"destroy": 1}, api.DeploymentRemoved},
 }
 
-// replacementEvents holds the events of replacing an instance.
+// replacementEvents counts the events that replacing an instance causes.
 var replacementEvents = map[string]int{"create": 1, "start": 1, "die": 1, "destroy": 1}
 
 // operation is an operator request with the instance events it must cause and
@@ -112,7 +112,7 @@ func TestCommandsSurviveCrashes(t *testing.T) {
 				pending <- point
 			}
 			close(pending)
-			for range 2 { // only two workers, because each runs its own cluster
+			for range 2 { // only two workers, because each runs its own fleet
 				t.Run(f.variant, func(t *testing.T) {
 					t.Parallel()
 					f := f
@@ -127,7 +127,7 @@ func TestCommandsSurviveCrashes(t *testing.T) {
 	t.Log(table.String())
 }
 
-// fixture is a one-node cluster that is crashed repeatedly. It uses a new app
+// fixture is a one-node fleet whose processes are killed repeatedly. It uses a new app
 // for each crash point.
 type fixture struct {
 	variant    string // name in the result table
@@ -240,7 +240,7 @@ func (f *fixture) sendAndCrash(op operation, w api.WriteOptions) (sendErr error)
 	sendErr = triggerCrash(f.t, f.crash, f.cluster, f.node, func() error { return op.send(f.cluster, w, f.app.Name) })
 	if f.killBoth {
 		f.node.Process.Kill()
-		f.cluster.Process.Kill()
+		f.cluster.ServerProcess.Kill()
 	}
 	restartExited(f.cluster, f.node)
 	return sendErr
@@ -254,7 +254,7 @@ func triggerCrash(
 	t.Helper()
 	target, crashAt := n.Process, n.CrashAt
 	if point.process == "server" {
-		target, crashAt = c.Process, c.CrashAt
+		target, crashAt = c.ServerProcess, c.CrashAt
 	}
 	crashAt(point.name)
 	triggerErr = trigger()
@@ -267,7 +267,7 @@ func triggerCrash(
 
 // restartExited starts the server and agents that are not running.
 func restartExited(c *cluster.Cluster, nodes ...*cluster.Node) {
-	if !c.Process.Running() {
+	if !c.ServerProcess.Running() {
 		c.Start("")
 	}
 	for _, n := range nodes {

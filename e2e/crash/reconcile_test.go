@@ -79,7 +79,7 @@ func (f *fixture) crashDuringReconcile(point crashPoint) {
 	}
 	crashAt(point.name)
 	f.node.StartNoWait()
-	target := map[string]*proc.Process{"server": f.cluster.Process, "agent": f.node.Process}[point.process]
+	target := map[string]*proc.Process{"server": f.cluster.ServerProcess, "agent": f.node.Process}[point.process]
 	if code, err := target.Wait(wait.Timeout); err != nil || code != 137 {
 		f.t.Fatalf("%s did not crash at %s: exit code %d (error: %v)", point.process, point.name, code, err)
 	}

@@ -18,9 +18,9 @@ var (
 	controllerCrashPoints = []crashPoint{rolloutAdvanced, nodesConverged}
 )
 
-// The server is killed in the middle of a rollout, and as it removes and adds the
-// app on a relabeled node. Each time, it finishes the work without another
-// request, and no node gets a command twice.
+// The server is killed in the middle of a rollout, and while a label change removes
+// the app from a node or adds it back. Each time, the restarted server finishes the
+// work without another request, and no node gets a command twice.
 func TestControllerSurvivesCrashes(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
@@ -78,7 +78,7 @@ func crashAfter[Req, Res any](f *fixture, point crashPoint, e api.Endpoint[Req, 
 
 // expectSerialCommands waits until the app "web" has exactly the given kinds of
 // commands on each node, and all have succeeded. It verifies that they ran one at
-// a time, and how many processes have started and exited on all nodes together.
+// a time, and checks the total number of process starts and exits on all nodes.
 func (f *fixture) expectSerialCommands(want map[string][]string, starts, exits int) {
 	f.t.Helper()
 	var commands []api.CommandStatus

@@ -181,7 +181,7 @@ func TestRecoverFromLostServerAndNode(t *testing.T) {
 
 	destroyNode(t, first)
 	server := first.Server
-	server.Process.Kill()
+	server.ServerProcess.Kill()
 	if err := os.RemoveAll(server.DataDir); err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +243,7 @@ func TestRestoredServerDetectsRemovedDatabase(t *testing.T) {
 	b.Beckon("backup", "server.bak", "--data", b.Server.DataDir, "--passphrase-file", "passphrase")
 	b.Beckon("db", "remove", "orders")
 
-	b.Server.Process.Kill()
+	b.Server.ServerProcess.Kill()
 	b.Beckon("restore", "server.bak", "--replace", "--data", b.Server.DataDir, "--passphrase-file", "passphrase")
 	b.Server.Start("")
 	waitForOrders(t, b, api.DatabaseStopped)

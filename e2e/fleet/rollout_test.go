@@ -90,7 +90,7 @@ func TestRolloutResumesAfterAServerCrash(t *testing.T) {
 		Rollout: api.RolloutPolicy{MinHealthyS: new(2)},
 	}})
 	for _, n := range []*testbed.Testbed{one, two, three} {
-		one.Server.Process.Kill()
+		one.Server.ServerProcess.Kill()
 		one.Server.Start("")
 		waitForVersion("v1", n)
 	}

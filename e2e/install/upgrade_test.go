@@ -431,7 +431,7 @@ func TestServerRestoreDoesNotDowngrade(t *testing.T) {
 	finished.upgrade(laterVersion)
 	pids := []int{finished.agentPID(), open.agentPID()}
 
-	f.Process.Kill()
+	f.ServerProcess.Kill()
 	f.beckon("restore", backup, "--replace", "--data", f.DataDir, "--passphrase-file", passphrase)
 	f.Start("")
 	for _, n := range nodes {

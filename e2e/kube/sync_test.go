@@ -97,7 +97,7 @@ func TestInterruptedSnapshotIsNeverVisible(t *testing.T) {
 			firstChunk := f.loseResponse(api.PutSnapshotChunk)
 			f.release.StartPod(t)
 			firstChunk(func() {
-				f.server.Process.Kill()
+				f.server.ServerProcess.Kill()
 				f.server.Start("")
 				f.expectInventory("after the server restarted", before)
 			})

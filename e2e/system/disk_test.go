@@ -80,7 +80,7 @@ func TestServerRecoversFromWriteErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	setFileSizeLimit(t, c.Process.PID(), "0") // every write to a file fails
+	setFileSizeLimit(t, c.ServerProcess.PID(), "0") // every write to a file fails
 	for range 3 {
 		err := createToken(c, committed)
 		problem, ok := errors.AsType[*api.Error](err)
@@ -93,7 +93,7 @@ func TestServerRecoversFromWriteErrors(t *testing.T) {
 		t.Errorf("disk failing: got %d tokens, want the %d committed", len(got), len(committed))
 	}
 
-	setFileSizeLimit(t, c.Process.PID(), "unlimited")
+	setFileSizeLimit(t, c.ServerProcess.PID(), "unlimited")
 	wait.For(t, "writes to succeed", func() error { return createToken(c, committed) })
 	c.Stop()
 	c.Start("")

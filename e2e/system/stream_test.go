@@ -208,9 +208,9 @@ func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	if code, err := c.Process.Stop(); code != 0 || err != nil {
+	if code, err := c.ServerProcess.Stop(); code != 0 || err != nil {
 		t.Errorf("exit code with %d open streams = %d (error: %v), want 0: %s",
-			len(streams), code, err, c.Process.Stderr())
+			len(streams), code, err, c.ServerProcess.Stderr())
 	}
 	if walFiles, err := filepath.Glob(filepath.Join(c.DataDir, "*-wal")); err != nil || len(walFiles) > 0 {
 		t.Errorf("database was not closed cleanly: found %v (error: %v)", walFiles, err)

@@ -1,5 +1,6 @@
-// Package cluster runs a server and its agents as child processes of a test. With
-// [HAConfig], it runs two servers instead.
+// Package cluster runs a test fleet: a server and its agents, as child processes of
+// a test. With [HAConfig], it runs two servers instead. Despite its name, it is
+// unrelated to Kubernetes clusters; for those, see package kube.
 package cluster
 
 import (
@@ -37,13 +38,13 @@ type Config struct {
 	HA           *HAConfig // default: [HAFromEnv]
 }
 
-// Cluster is a server process that can be killed and restarted.
+// Cluster is a test fleet, whose server can be killed and restarted.
 type Cluster struct {
 	Config
-	URL        string        // base URL of the operator API
-	Token      string        // admin token
-	Process    *proc.Process // with two servers, the first one
-	StorageDir string        // parent of the uploads and the registry
+	URL           string        // base URL of the operator API
+	Token         string        // admin token
+	ServerProcess *proc.Process // with two servers, the first one
+	StorageDir    string        // parent of the uploads and the registry
 
 	// These fields are set only with [HAConfig].
 	Servers        []*Server
@@ -105,8 +106,8 @@ func (c *Cluster) Start(crashPoint string) {
 	c.t.Helper()
 	c.CrashAt(crashPoint)
 	if c.HA == nil {
-		c.Process = c.run(c.onlyServer())
-		c.waitUntilReady(c.Process, func() *Cluster { return c })
+		c.ServerProcess = c.run(c.onlyServer())
+		c.waitUntilReady(c.ServerProcess, func() *Cluster { return c })
 	}
 	for _, s := range c.Servers {
 		if s.Process == nil || !s.Process.Running() {
@@ -157,8 +158,8 @@ func writeCrashPoint(t testing.TB, faultFile, point string) {
 // RunUntilExit runs a server that is expected to fail at startup.
 func (c *Cluster) RunUntilExit() (code int, stderr string) {
 	c.t.Helper()
-	c.Process = c.run(c.onlyServer())
-	return c.waitForExit(c.Process)
+	c.ServerProcess = c.run(c.onlyServer())
+	return c.waitForExit(c.ServerProcess)
 }
 
 func (c *Cluster) waitForExit(p *proc.Process) (code int, stderr string) {
@@ -191,7 +192,7 @@ func (c *Cluster) run(s *Server) *proc.Process {
 // Stop shuts the running servers down gracefully.
 func (c *Cluster) Stop() {
 	c.t.Helper()
-	c.stop(c.Process)
+	c.stop(c.ServerProcess)
 	for _, s := range c.Servers {
 		c.stop(s.Process)
 	}

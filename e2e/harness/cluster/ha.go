@@ -132,7 +132,7 @@ func (c *Cluster) RunServerUntilExit(s *Server) (code int, stderr string) {
 func (c *Cluster) runServer(s *Server) {
 	c.t.Helper()
 	s.Process = c.run(s)
-	c.Process = c.Servers[0].Process
+	c.ServerProcess = c.Servers[0].Process
 }
 
 // Via returns a view of the cluster that bypasses the load balancer: its requests, and

@@ -1,5 +1,6 @@
-// Package simcluster runs the real server and agents in one process, on an
-// in-memory network inside a testing/synctest bubble.
+// Package simcluster runs a test fleet, with the real server and agents, in one
+// process, on an in-memory network inside a testing/synctest bubble. Despite its
+// name, it is unrelated to Kubernetes clusters.
 package simcluster
 
 import (
