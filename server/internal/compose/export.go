@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Export returns a Compose file for an app that needs no other files. Loading it,
+// Export returns an app as a Compose file that refers to no local files. Loading it,
 // in any directory and environment, yields Normalize(spec), except that the content
 // of Compose secrets is replaced by keep_existing. Uploads are referenced by file
 // ID. The output is deterministic. A redacted spec is an error.
