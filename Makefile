@@ -36,7 +36,7 @@ fmt: ## Format the Go code
 test: ## Run unit, simulation and end-to-end tests with Docker and PostgreSQL
 	@scripts/test.sh test
 
-test-full: ## Run all tests, including the slow suites (SUITE=name runs only e2e/name)
+test-full: ## Run all tests, including the slow suites (SUITE=name runs only e2e/name; SUITE=unit, the rest)
 	@scripts/test.sh test-full $(SUITE)
 
 soak: ## Run tests with random seeds, load tests and fuzzing (SOAK_RUNS, SOAK_TIME, FUZZ_TIME)

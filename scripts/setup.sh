@@ -362,9 +362,13 @@ main() {
 		;;
 	test-full)
 		need_test_basics
-		local suite
-		for suite in ${2:-$(ls "$root/e2e")}; do need_suite "$suite"; done
-		[[ -n ${2:-} ]] || need_qemu
+		if [[ ${2:-unit} != unit ]]; then
+			need_suite "$2"
+		else # the other packages use the software of many suites
+			local suite
+			for suite in "$root"/e2e/*; do need_suite "${suite##*/}"; done
+			need_qemu
+		fi
 		;;
 	soak)
 		need_test_basics

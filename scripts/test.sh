@@ -14,7 +14,7 @@ cd "$root"
 
 level=${1:-} suite=${2:-}
 [[ $level =~ ^(test|test-full|soak)$ ]] || die "usage: scripts/test.sh test | test-full [SUITE] | soak"
-if [[ -n $suite ]] && ! compgen -G "e2e/$suite/*_test.go" >/dev/null; then
+if [[ -n $suite && $suite != unit ]] && ! compgen -G "e2e/$suite/*_test.go" >/dev/null; then
 	die "unknown suite \"$suite\": docs/testing.md lists the suites"
 fi
 scripts/setup.sh "$@"
@@ -96,6 +96,27 @@ cross_build() {
 	done
 }
 
+# list_suites prints the names of the suites in e2e.
+list_suites() { printf '%s\n' e2e/*/*_test.go | cut -d/ -f2 | uniq; }
+
+# run_suite NAME runs one suite at the full level. The name unit stands for all
+# other packages. Suites run one at a time, because each can keep two cores busy.
+run_suite() {
+	local flags=("${race[@]}" -timeout 60m -parallel 4) list packages
+	if [[ $1 == unit ]]; then
+		list=$(go list ./... | grep -v '/e2e/[^/]*$')
+		mapfile -t packages <<<"$list"
+		run_tests "unit tests" "${flags[@]}" -p 2 "${packages[@]}"
+		cross_build
+		return
+	fi
+	run_tests "suite $1" "${flags[@]}" "./e2e/$1"
+	case $1 in
+	model) run_tests "all fault scenario seeds" -timeout 30m -run '^TestGeneratedFaultScenarios$' ./e2e/model ;;
+	ha) run_core_tests_on_two_servers ;;
+	esac
+}
+
 case $level in
 test)
 	export RAPID_SEED=1
@@ -112,16 +133,7 @@ test)
 test-full)
 	export RAPID_SEED=1 BECKON_TEST_FULL=1
 	build_binaries "${race[@]}"
-	if [[ -n $suite ]]; then
-		run_tests "suite $suite" "${race[@]}" -timeout 30m -parallel 4 "./e2e/$suite"
-	else
-		run_tests "all tests" "${race[@]}" -timeout 30m -parallel 4 -p 2 ./e2e/... ./...
-	fi
-	if [[ ${suite:-model} == model ]]; then
-		run_tests "all fault scenario seeds" -timeout 30m -run '^TestGeneratedFaultScenarios$' ./e2e/model
-	fi
-	[[ ${suite:-ha} != ha ]] || run_core_tests_on_two_servers
-	[[ -n $suite ]] || cross_build
+	for name in ${suite:-unit $(list_suites)}; do run_suite "$name"; done
 	;;
 soak)
 	export BECKON_TEST_FULL=1 BECKON_SOAK=${SOAK_TIME:-15m}
