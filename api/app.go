@@ -79,7 +79,7 @@ type Placement struct {
 // is used.
 type AppDefinition struct {
 	Spec *AppSpec `json:"spec,omitempty"`
-	// Self-contained Compose document. It cannot refer to local files.
+	// Contents of a Compose file. It cannot refer to other files.
 	Compose string `json:"compose,omitempty"`
 	// Variables to interpolate into the Compose document.
 	Variables map[string]string `json:"variables,omitempty"`

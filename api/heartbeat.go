@@ -41,7 +41,7 @@ type HeartbeatRequest struct {
 	Proxy *Proxy `json:"proxy,omitempty"`
 	// Progress of the agent's journal (its on-disk record of commands), which
 	// lets the server detect a rollback of the node's state.
-	Applied *Applied `json:"applied,omitempty"`
+	Applied *JournalProgress `json:"applied,omitempty"`
 	// IDs of commands whose results the server has not confirmed. Informational
 	// only.
 	UnackedResults []string `json:"unacked_results,omitempty"`
@@ -115,9 +115,9 @@ type TransportStatus struct {
 	Since *time.Time `json:"since,omitempty"`
 }
 
-// Applied describes the progress of the agent's journal, its on-disk record of
-// commands and results.
-type Applied struct {
+// JournalProgress describes the progress of the agent's journal, its on-disk
+// record of commands and results.
+type JournalProgress struct {
 	// Highest command sequence number recorded since the journal was created.
 	Commands int64 `json:"commands"`
 }

@@ -14,7 +14,7 @@ const (
 	// The node's join token has not been used yet.
 	StatusPending NodeStatus = "pending"
 	// The node has joined but receives no work until it is approved.
-	StatusAwaiting NodeStatus = "awaiting_approval"
+	StatusAwaitingApproval NodeStatus = "awaiting_approval"
 	// The node can receive work.
 	StatusActive NodeStatus = "active"
 	// The node removed itself from the fleet.
@@ -25,7 +25,7 @@ const (
 
 // Joined reports whether a node with this status is a fleet member and may
 // call the agent API.
-func (s NodeStatus) Joined() bool { return s == StatusActive || s == StatusAwaiting }
+func (s NodeStatus) Joined() bool { return s == StatusActive || s == StatusAwaitingApproval }
 
 // NodeKind distinguishes machines from Kubernetes clusters.
 type NodeKind string
@@ -175,7 +175,7 @@ type ListNodesRequest struct {
 func (r ListNodesRequest) Validate() error {
 	_, err := ParseLabels(r.Label)
 	return cmp.Or(err,
-		oneOf("status", r.Status, StatusPending, StatusAwaiting, StatusActive, StatusLeft, StatusRevoked),
+		oneOf("status", r.Status, StatusPending, StatusAwaitingApproval, StatusActive, StatusLeft, StatusRevoked),
 		r.Kind.validate(),
 		oneOf("presence", r.Presence, Online, Offline, PresenceUnknown))
 }

@@ -33,7 +33,7 @@ type Status struct {
 	// Seconds between heartbeats. Unless it is fixed, it grows with the fleet.
 	HeartbeatIntervalS int `json:"heartbeat_interval_s"`
 	// Number of nodes awaiting approval.
-	Awaiting int `json:"awaiting_approval"`
+	AwaitingApproval int `json:"awaiting_approval"`
 	// Number of current deployments by state.
 	Deployments map[DeploymentState]int `json:"deployments"`
 	// Number of instances that have no deployment record.

@@ -49,7 +49,7 @@ func TestJSONEncoding(t *testing.T) {
 			Seq:            3,
 			Hello:          &api.Hello{BootID: "b", Tier: &tier},
 			Process:        &api.ProcessStats{RSSBytes: 4},
-			Applied:        &api.Applied{},
+			Applied:        &api.JournalProgress{},
 			UnackedResults: []string{"cmd_1"},
 			Dropped:        []string{"x"},
 		},

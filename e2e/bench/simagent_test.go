@@ -82,7 +82,7 @@ func (a *simulatedAgent) heartbeatRequest(seq int64, hello bool) api.HeartbeatRe
 		CPUCores: 8, MemBytes: 32 << 30, DiskBytes: 512 << 30, Seq: seq, ConfigDigest: a.configDigest,
 		Process:         &api.ProcessStats{RSSBytes: 24<<20 + rand.Int64N(1<<20), Goroutines: 30 + rand.IntN(4)},
 		TransportStatus: &api.TransportStatus{Transport: "stream", Since: &since},
-		Applied:         &api.Applied{Commands: a.lastSeq.Load()},
+		Applied:         &api.JournalProgress{Commands: a.lastSeq.Load()},
 		ClockSkewS:      new(int64(0)),
 		Health: &api.Health{
 			Runtimes: map[string]api.RuntimeHealth{"docker": {Available: true}, "process": {Available: true}},

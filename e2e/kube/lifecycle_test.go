@@ -22,7 +22,7 @@ func TestConnect(t *testing.T) {
 	_, code := f.release.ApprovalCode(t)
 
 	waiting := f.waitFor("the first heartbeat", func(c api.Cluster) bool { return c.Kubernetes != nil })
-	if waiting.Status != api.StatusAwaiting || waiting.Inventory.State != api.InventoryPending {
+	if waiting.Status != api.StatusAwaitingApproval || waiting.Inventory.State != api.InventoryPending {
 		t.Errorf("cluster before approval = %+v, want it awaiting approval without an inventory", waiting)
 	}
 	for _, r := range f.agentRequests() {

@@ -42,7 +42,7 @@ func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
 		time.Sleep(time.Hour + time.Minute)
 
 		n := sc.Node(joined.NodeID)
-		if n.Status != api.StatusAwaiting || n.Presence != api.Online ||
+		if n.Status != api.StatusAwaitingApproval || n.Presence != api.Online ||
 			time.Until(*n.CertificateExpiresAt) < 10*time.Hour {
 			t.Errorf("node is %s and %s, certificate expires %v; want it unapproved, online and renewed",
 				n.Status, n.Presence, n.CertificateExpiresAt)

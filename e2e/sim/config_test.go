@@ -376,7 +376,7 @@ func TestUnapprovedAgentFailsOver(t *testing.T) {
 		time.Sleep(time.Minute)
 		sc.moveTo("new:8443")
 		time.Sleep(2 * time.Minute)
-		if n := sc.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusAwaiting {
+		if n := sc.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusAwaitingApproval {
 			t.Errorf("node is %s and %s, want online and awaiting approval", n.Presence, n.Status)
 		}
 		simcluster.Must(sc.Cluster, api.ApproveNode, api.ApproveNodeRequest{Node: "web-1", Code: joined.ApprovalCode})

@@ -3838,18 +3838,6 @@ components:
           type: boolean
           description: True if values were removed, leaving only the structure. A
             redacted spec cannot be deployed.
-    Applied:
-      description: Applied describes the progress of the agent's journal, its on-disk
-        record of commands and results.
-      type: object
-      required:
-        - commands
-      properties:
-        commands:
-          type: integer
-          format: int64
-          description: Highest command sequence number recorded since the journal
-            was created.
     Archive:
       description: Archive refers to an uploaded tar or tar.gz file. The operator
         supplies the file ID, and the server adds the hash and size.
@@ -5632,7 +5620,7 @@ components:
           description: TLS-intercepting proxy in use. Ignored unless the request is
             signed.
         applied:
-          $ref: '#/components/schemas/Applied'
+          $ref: '#/components/schemas/JournalProgress'
           description: Progress of the agent's journal (its on-disk record of commands),
             which lets the server detect a rollback of the node's state.
         unacked_results:
@@ -6226,6 +6214,18 @@ components:
         next_heartbeat_s:
           type: integer
           description: Seconds until the next heartbeat.
+    JournalProgress:
+      description: JournalProgress describes the progress of the agent's journal,
+        its on-disk record of commands and results.
+      type: object
+      required:
+        - commands
+      properties:
+        commands:
+          type: integer
+          format: int64
+          description: Highest command sequence number recorded since the journal
+            was created.
     KeyPair:
       description: KeyPair is an uploaded certificate chain and its private key, both
         in PEM.

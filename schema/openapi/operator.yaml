@@ -14392,7 +14392,7 @@ components:
           $ref: '#/components/schemas/AppSpec'
         compose:
           type: string
-          description: Self-contained Compose document. It cannot refer to local files.
+          description: Contents of a Compose file. It cannot refer to other files.
         variables:
           type: object
           additionalProperties:
@@ -17746,7 +17746,7 @@ components:
           $ref: '#/components/schemas/AppSpec'
         compose:
           type: string
-          description: Self-contained Compose document. It cannot refer to local files.
+          description: Contents of a Compose file. It cannot refer to other files.
         variables:
           type: object
           additionalProperties:
@@ -17986,7 +17986,7 @@ components:
           $ref: '#/components/schemas/AppSpec'
         compose:
           type: string
-          description: Self-contained Compose document. It cannot refer to local files.
+          description: Contents of a Compose file. It cannot refer to other files.
         variables:
           type: object
           additionalProperties:

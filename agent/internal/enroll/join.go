@@ -84,7 +84,7 @@ func (j Joiner) Join(ctx context.Context, key state.Key, req api.JoinRequest) (*
 		Key: key.PEM, Certificate: res.Certificate,
 	}
 	id.SetTrust(trust, doc)
-	if res.Status == api.StatusAwaiting {
+	if res.Status == api.StatusAwaitingApproval {
 		id.ApprovalCode = key.Code
 	}
 	return id, nil

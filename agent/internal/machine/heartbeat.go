@@ -48,7 +48,7 @@ func (h *Heartbeat) BuildRequest() (api.HeartbeatRequest, error) {
 	if m := req.Metrics; m != nil {
 		m.Traffic, m.TrafficOmitted = h.Ingress.TakeTraffic()
 	}
-	req.Applied = &api.Applied{Commands: highest}
+	req.Applied = &api.JournalProgress{Commands: highest}
 	req.ConfigDigest = h.Node.Cached().Config.Digest
 	for _, e := range unsent[:min(len(unsent), maxUnackedResults)] {
 		req.UnackedResults = append(req.UnackedResults, e.ID)

@@ -133,7 +133,7 @@ func TestRevertedNodeReportsOlderDeployment(t *testing.T) {
 		first, second, third := f.deploySuccessfully(), f.deploySuccessfully(), f.deploySuccessfully()
 		f.agent = f.agent.WithSession("e1", 2, "r2")
 		hello := api.HeartbeatRequest{
-			Hello: &api.Hello{}, Applied: &api.Applied{Commands: f.CommandStatus(t, second.CommandID).Seq},
+			Hello: &api.Hello{}, Applied: &api.JournalProgress{Commands: f.CommandStatus(t, second.CommandID).Seq},
 		}
 		equal(t, "active", f.agent.Heartbeat(t, hello).ActiveDeployments, []string{second.ID, third.ID})
 		f.wantState(first.ID, api.DeploymentReplaced, "by revision 2")

@@ -112,7 +112,7 @@ func clusterFields(inv *invocation, c api.Cluster) []field {
 		field{"inventory", string(c.Inventory.State)},
 		field{"last snapshot", inv.timestamp(c.Inventory.SnapshotAt)},
 		field{"last change", inv.timestamp(c.Inventory.UpdatedAt)})
-	if c.Status == api.StatusAwaiting {
+	if c.Status == api.StatusAwaitingApproval {
 		fields = append(fields,
 			field{"approval code in", kubeformat.ClusterLogsCommand(c)},
 			field{"approve with", "beckon node approve " + c.Name + " --code CODE"})

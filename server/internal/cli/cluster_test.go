@@ -51,7 +51,7 @@ func TestShowCluster(t *testing.T) {
 	f := newFakeServer(t)
 	stale, awaiting := prodCluster(), prodCluster()
 	stale.Scope.Tier, stale.Inventory.State, stale.Inventory.Reason = 1, api.InventoryStale, "the agent is offline"
-	awaiting.Status = api.StatusAwaiting
+	awaiting.Status = api.StatusAwaitingApproval
 	stub(f, api.ListClusters, api.Page[api.Cluster]{Items: []api.Cluster{prodCluster(), stale}})
 	stub(f, api.GetCluster, prodCluster(), stale, awaiting)
 

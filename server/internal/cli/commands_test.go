@@ -150,11 +150,11 @@ func TestNodes(t *testing.T) {
 func TestApproval(t *testing.T) {
 	f := newFakeServer(t)
 	awaiting, locked := web1(), web1()
-	awaiting.Status, awaiting.ApprovalAttemptsLeft = api.StatusAwaiting, new(4)
-	locked.Status, locked.ApprovalAttemptsLeft = api.StatusAwaiting, new(0)
+	awaiting.Status, awaiting.ApprovalAttemptsLeft = api.StatusAwaitingApproval, new(4)
+	locked.Status, locked.ApprovalAttemptsLeft = api.StatusAwaitingApproval, new(0)
 	stub(f, api.GetNode, awaiting, locked)
 	stub(f, api.ApproveNode, api.Errorf(api.ApprovalCodeWrong, "node web-1: incorrect approval code"), web1())
-	stub(f, api.GetStatus, api.Status{Awaiting: 2})
+	stub(f, api.GetStatus, api.Status{AwaitingApproval: 2})
 	stub(f, api.ListApps, api.Page[api.App]{})
 	stub(f, api.ListRollouts, api.Page[api.Rollout]{})
 

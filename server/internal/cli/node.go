@@ -310,7 +310,7 @@ func identityFields(inv *invocation, n api.Node) (fields []field) {
 // approval.
 func nodeStatus(n api.Node) string {
 	switch {
-	case n.Status != api.StatusAwaiting || n.ApprovalAttemptsLeft == nil:
+	case n.Status != api.StatusAwaitingApproval || n.ApprovalAttemptsLeft == nil:
 		return string(n.Status)
 	case *n.ApprovalAttemptsLeft == 0:
 		return fmt.Sprintf("%s, locked after too many incorrect codes; "+

@@ -45,9 +45,10 @@ func showStatus(ctx context.Context, inv *invocation) error {
 			{"deployments", formatCounts(s.Deployments)},
 			{"unfinished commands", formatCounts(s.Commands)},
 		}
-		if s.Awaiting > 0 {
+		if s.AwaitingApproval > 0 {
 			fields = append(fields, field{
-				"awaiting approval", formatNonzero(s.Awaiting) + ", see: beckon node list --status awaiting_approval",
+				"awaiting approval",
+				formatNonzero(s.AwaitingApproval) + ", see: beckon node list --status awaiting_approval",
 			})
 		}
 		if s.Orphans > 0 {

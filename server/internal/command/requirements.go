@@ -18,7 +18,7 @@ func (s *Service) CheckNode(n node.Row, r api.Requirements) error {
 		return err
 	}
 	switch {
-	case n.Status == api.StatusAwaiting:
+	case n.Status == api.StatusAwaitingApproval:
 		return api.Errorf(api.NodeInactive,
 			"node %s has status %s; only active nodes accept commands, so approve it first", n.Name, n.Status)
 	case n.Status != api.StatusActive:

@@ -222,7 +222,8 @@ func (s *serverFixture) checkApproval(ctx context.Context) error {
 		return err
 	}
 	req.Approval = code.Hash(key.Public().(ed25519.PublicKey))
-	if n.joined, err = client.Call(ctx, agent, api.Join, req); err != nil || n.joined.Status != api.StatusAwaiting {
+	n.joined, err = client.Call(ctx, agent, api.Join, req)
+	if err != nil || n.joined.Status != api.StatusAwaitingApproval {
 		return expected("the node to be awaiting approval", fmt.Sprintf("%q, %s", n.joined.Status, summarize(err)))
 	}
 	if err := n.useCertificate(n.joined.Certificate, key); err != nil {

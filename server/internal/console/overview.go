@@ -154,7 +154,8 @@ func needsAttention(
 			add(severityWarning, "The last deploy of "+app.Name+" failed", app.Status.Message, "/apps/"+app.Name)
 		}
 	}
-	addNodes(severityWarning, fleet.Awaiting, string(api.StatusAwaiting), "Enter the code that the agent printed.")
+	addNodes(severityWarning, fleet.AwaitingApproval, string(api.StatusAwaitingApproval),
+		"Enter the code that the agent printed.")
 	if fleet.Orphans > 0 {
 		add(severityWarning, count(fleet.Orphans, "orphaned deployment"), "Adopt or remove each one.", "/recovery")
 	}

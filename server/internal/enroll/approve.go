@@ -70,7 +70,7 @@ func (s *Service) countAttempt(ctx context.Context, ref string) (a approvalAttem
 		if err != nil {
 			return err
 		}
-		if n.Status != api.StatusAwaiting {
+		if n.Status != api.StatusAwaitingApproval {
 			return notAwaitingError(tx, n)
 		}
 		// Failures that are unrelated to the code do not use an attempt.

@@ -34,7 +34,8 @@ func TestNodeAwaitsApproval(t *testing.T) {
 			t.Errorf("Heartbeat() = %+v, want the name and trust cursor but no commands cursor", res)
 		}
 		n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: "web-1"})
-		if err != nil || n.Status != api.StatusAwaiting || n.Presence != api.Online || *n.ApprovalAttemptsLeft != 5 {
+		if err != nil || n.Status != api.StatusAwaitingApproval || n.Presence != api.Online ||
+			*n.ApprovalAttemptsLeft != 5 {
 			t.Errorf("Get() = %+v, %v; want online and awaiting approval with 5 attempts left", n, err)
 		}
 		_, err = f.Commands.Send(t.Context(), api.SendCommandRequest{

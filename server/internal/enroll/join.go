@@ -157,7 +157,7 @@ func (j *joinAttempt) admit(tx *store.Tx) error {
 			"this token requires approval, but the request has no approval code hash (field \"approval\"); "+
 				"if the agent cannot provide one, create a token with --auto-approve")
 	case !j.token.autoApprove:
-		status, message, approval = api.StatusAwaiting, "joined and is awaiting approval", j.req.Approval
+		status, message, approval = api.StatusAwaitingApproval, "joined and is awaiting approval", j.req.Approval
 	case j.token.replaces != "":
 		if err := j.remove(tx, j.token.replaces, api.StatusRevoked, "node_replaced"); err != nil {
 			return err

@@ -160,7 +160,7 @@ func resolveReplaced(tx *store.Tx, ref string, kind api.NodeKind) (string, error
 	case n.Kind != kind:
 		err = api.Errorf(api.WrongNodeKind, "%s is a %s and can only be replaced by one; %s",
 			n.Name, kindNames[n.Kind], tokenHint(n.Kind, " --replaces "+ref))
-	case n.Status == api.StatusPending, n.Status == api.StatusAwaiting:
+	case n.Status == api.StatusPending, n.Status == api.StatusAwaitingApproval:
 		err = api.Errorf(api.NodeInactive,
 			"node %s has status %s; a node that was never active cannot be replaced", n.Name, n.Status)
 	}

@@ -215,7 +215,7 @@ func TestJournalRollbackLosesAckedCommands(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		a.Heartbeat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: missing.Seq}})
+		a.Heartbeat(t, api.HeartbeatRequest{Applied: &api.JournalProgress{Commands: missing.Seq}})
 		f.FlushAndSweep(t)
 		restored := a.WithServer(f.Restarted()).WithSession("e1", 2, "r2") // looks like an ordinary restart
 		recent := a.SendStop(t)
@@ -228,7 +228,7 @@ func TestJournalRollbackLosesAckedCommands(t *testing.T) {
 			}
 		}()
 		for range 2 {
-			restored.Heartbeat(t, api.HeartbeatRequest{Applied: &api.Applied{Commands: journaled.Seq}})
+			restored.Heartbeat(t, api.HeartbeatRequest{Applied: &api.JournalProgress{Commands: journaled.Seq}})
 		}
 		s := f.CommandStatus(t, missing.ID)
 		if s.State != api.Lost ||
@@ -251,10 +251,10 @@ func TestFailedJournalCheckIsRepeated(t *testing.T) {
 	if err := a.Ack(t, missing.ID); err != nil {
 		t.Fatal(err)
 	}
-	a.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Applied: &api.Applied{Commands: missing.Seq}})
+	a.Heartbeat(t, api.HeartbeatRequest{Seq: 1, Applied: &api.JournalProgress{Commands: missing.Seq}})
 	f.Clock.Advance(time.Second)
 	restored := a.WithSession("e1", 2, "r2")
-	req := api.HeartbeatRequest{Seq: 1, Applied: &api.Applied{Commands: missing.Seq - 1}}
+	req := api.HeartbeatRequest{Seq: 1, Applied: &api.JournalProgress{Commands: missing.Seq - 1}}
 
 	f.Exec(t, `ALTER TABLE nodes ADD CONSTRAINT fail CHECK (state_reverted_at = 0)`)
 	if _, err := restored.TryHeartbeat(t, req); err == nil {

@@ -362,7 +362,7 @@ func (s *Server) status(ctx context.Context, _ api.StatusRequest) (res api.Statu
 		if err != nil {
 			return err
 		}
-		res.Nodes, res.ByTransport, res.Awaiting = nodes.ByPresence, nodes.ByTransport, nodes.Awaiting
+		res.Nodes, res.ByTransport, res.AwaitingApproval = nodes.ByPresence, nodes.ByTransport, nodes.Awaiting
 		if res.Deployments, err = deployment.CountActive(tx); err != nil {
 			return err
 		}

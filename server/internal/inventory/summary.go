@@ -47,7 +47,7 @@ func (inv *inventory) staleReason(presence api.Presence, fleetPaused bool, now t
 	switch {
 	case inv.status == api.StatusPending:
 		return "the agent has not joined yet"
-	case inv.status == api.StatusAwaiting:
+	case inv.status == api.StatusAwaitingApproval:
 		return "the cluster is awaiting approval"
 	case inv.status == api.StatusRevoked:
 		return "the cluster was revoked"

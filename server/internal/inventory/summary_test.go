@@ -25,7 +25,7 @@ func TestSummaryState(t *testing.T) {
 	}{
 		{func(*input) {}, api.InventoryCurrent, ""},
 		{func(in *input) { in.status, in.visible = api.StatusPending, nil }, api.InventoryPending, "not joined"},
-		{func(in *input) { in.status, in.visible = api.StatusAwaiting, nil }, api.InventoryPending, "approval"},
+		{func(in *input) { in.status, in.visible = api.StatusAwaitingApproval, nil }, api.InventoryPending, "approval"},
 		{func(in *input) { in.report, in.visible = report{}, nil }, api.InventoryPending, "first snapshot"},
 		{func(in *input) { in.status = api.StatusRevoked }, api.InventoryStale, "revoked"},
 		{func(in *input) { in.status = api.StatusLeft }, api.InventoryStale, "has left"},

@@ -23,7 +23,7 @@ const restoreHint = "the server may have been restored from an older backup"
 // errors are those of [Service.CheckJoined] and [Service.CheckSignedMode].
 func (s *Service) Authorize(ctx context.Context, c auth.Caller) (auth.Caller, error) {
 	state, err := s.joinedState(ctx, c.Node)
-	c.Kind, c.AwaitingApproval, c.ActiveSession = state.kind, state.status == api.StatusAwaiting, state.session
+	c.Kind, c.AwaitingApproval, c.ActiveSession = state.kind, state.status == api.StatusAwaitingApproval, state.session
 	if err != nil || !c.Signed || s.allowSigned || state.allowSigned {
 		return c, err
 	}

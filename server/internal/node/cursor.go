@@ -89,7 +89,7 @@ func (s *Service) StoredCursors(ctx context.Context, id string) (api.Cursors, er
 		return api.Cursors{}, err
 	}
 	c := api.Cursors{Config: state.configDigest}
-	if state.status != api.StatusAwaiting {
+	if state.status != api.StatusAwaitingApproval {
 		c.Commands = &state.commands
 	}
 	if c.Commands == nil || state.kind == api.NodeKindKubernetes {

@@ -93,7 +93,7 @@ func (x *index) add(e *indexEntry) {
 	switch e.status {
 	case api.StatusActive:
 		x.active.Add(e.Stored)
-	case api.StatusAwaiting:
+	case api.StatusAwaitingApproval:
 		x.awaiting++
 	}
 }
@@ -107,7 +107,7 @@ func (x *index) remove(id string) {
 	x.sorted = slices.Delete(x.sorted, i, i+1)
 	delete(x.byID, id)
 	x.active.Remove(id)
-	if e.status == api.StatusAwaiting {
+	if e.status == api.StatusAwaitingApproval {
 		x.awaiting--
 	}
 }

@@ -106,7 +106,7 @@ func (s *Service) scan(now time.Time) func(store.Scanner) (api.Node, error) {
 		n.DuplicateAgent = duplicate.toAPI()
 		n.AllowSigned = n.AllowSigned || s.allowSigned
 		n.Settings = settings.node
-		if n.Status == api.StatusAwaiting {
+		if n.Status == api.StatusAwaitingApproval {
 			n.ApprovalAttemptsLeft = new(api.MaxApprovalAttempts - attempts)
 		}
 		config, err := settings.config()

@@ -31,7 +31,7 @@ func (s *Service) Totals(tx *store.Tx) (Totals, error) {
 	}
 	t := Totals{
 		ByStatus: map[api.NodeStatus]map[api.Presence]int{
-			api.StatusActive: counts.ByPresence, api.StatusAwaiting: awaiting, api.StatusPending: {},
+			api.StatusActive: counts.ByPresence, api.StatusAwaitingApproval: awaiting, api.StatusPending: {},
 		},
 		ByTransport: counts.ByTransport, ByAvailability: map[api.Availability]int{},
 		ByAgentVersion: map[string]int{}, ByUpgradeState: map[api.UpgradeState]int{},

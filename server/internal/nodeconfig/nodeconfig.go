@@ -177,7 +177,7 @@ func CheckTier(n api.Node, tier int) error {
 // setting.
 func (s *Service) SetMaxTier(tx *store.Tx, n api.Node, maxTier int) error {
 	settings, current := n.Settings, inventory.Scope(n).Tier
-	if n.Status != api.StatusAwaiting && settings.InventoryScope(maxTier).Tier > current {
+	if n.Status != api.StatusAwaitingApproval && settings.InventoryScope(maxTier).Tier > current {
 		settings.Tier = &current
 	}
 	return s.save(tx, n, settings, &maxTier)

@@ -107,7 +107,7 @@ func (f *Fleet) JoinUnapproved(t testing.TB, token api.CreateJoinTokenRequest, r
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	req.Token, req.CSR, req.Approval = created.Token, CSR(t, key), hash
 	res, err := f.Enroll.Join(t.Context(), req)
-	if err != nil || res.Status != api.StatusAwaiting {
+	if err != nil || res.Status != api.StatusAwaitingApproval {
 		t.Fatalf("Join() = %s, %v; want awaiting_approval", res.Status, err)
 	}
 	return &Agent{f, res.NodeID, res.Name, api.AgentSession{Epoch: "e1", Starts: 1, Random: "r1"}, key, token.Kind()}
