@@ -16,9 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/isolation"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -35,7 +35,7 @@ type Agent struct {
 	node       *state.Node
 	journal    *journal.Journal
 	appStore   *desired.Store
-	link       *link.Link
+	client     *serverclient.Client
 	dispatcher *dispatch.Dispatcher
 	isolation  *isolation.Manager
 
@@ -78,7 +78,7 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
-	cfg.Log.Info("connecting to the server", "server", a.link.Server(), "proxy", a.link.ProxyRoute())
+	cfg.Log.Info("connecting to the server", "server", a.client.Server(), "proxy", a.client.ProxyRoute())
 	return a, nil
 }
 
@@ -114,7 +114,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer tasks.Stop()
 	defer a.journal.Close()
 	defer a.appStore.Close()
-	defer a.link.Close()
+	defer a.client.Close()
 	if err := a.dispatcher.Resume(ctx); err != nil {
 		return err
 	}

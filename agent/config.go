@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/doctor"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/machine"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -138,8 +138,10 @@ func (c Config) networkOptions() netconf.Options {
 			Proxy: c.Proxy, NoProxy: c.NoProxy, CredentialsFile: c.ProxyCredentials,
 			ProxyCA: c.ProxyCA, Transport: c.Transport,
 		},
-		Link: link.Config{Version: c.Version, Clock: c.Clock, Dial: c.Dial, WrapTransport: c.WrapTransport},
-		Log:  c.Log,
+		ClientConfig: serverclient.Config{
+			Version: c.Version, Clock: c.Clock, Dial: c.Dial, WrapTransport: c.WrapTransport,
+		},
+		Log: c.Log,
 	}
 }
 

@@ -4,9 +4,9 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/backup"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/postgres"
 	"github.com/beckon-fleet/beckon/agent/internal/process"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/transfer"
 	"github.com/beckon-fleet/beckon/agent/internal/volumebackup"
@@ -23,7 +23,7 @@ type dataServices struct {
 
 // wireData constructs the [dataServices].
 func wireData(
-	cfg Config, dir *state.Dir, nodeID string, l *link.Link, firewall postgres.Firewall, w workloads,
+	cfg Config, dir *state.Dir, nodeID string, client *serverclient.Client, firewall postgres.Firewall, w workloads,
 ) (dataServices, error) {
 	ns, err := dir.Namespace()
 	if err != nil {
@@ -35,15 +35,15 @@ func wireData(
 	if err != nil {
 		return dataServices{}, err
 	}
-	transfers := transfer.New(dir.Path("transfers"), l)
-	backups := backup.NewStore(dir.Path("backups"), transfers, l.Now)
+	transfers := transfer.New(dir.Path("transfers"), client)
+	backups := backup.NewStore(dir.Path("backups"), transfers, client.Now)
 	volumes := volumebackup.New(volumebackup.Config{
 		Dir: dir.Path("volume-restores"), Backups: backups, Apps: w.apps,
 		Docker: w.engine, Mounts: w.mounts, Processes: process.NewRuntime(w.processes), Log: cfg.Log,
 	})
 	databases, err := postgres.New(postgres.Config{
 		Dir: dir.Path("databases"), Engine: engine, Firewall: firewall,
-		Backups: backups, Transfers: transfers, HTTP: l.ExternalClient(), Log: cfg.Log,
+		Backups: backups, Transfers: transfers, HTTP: client.ExternalClient(), Log: cfg.Log,
 	})
 	return dataServices{backups: backups, databases: databases, volumes: volumes}, err
 }

@@ -106,7 +106,7 @@ func newUpgrades(cfg Config, s services) (*upgrade.Manager, *docsync.UpgradeSync
 	return upgrade.New(upgrade.Config{
 		StateDir: cfg.StateDir, Version: cfg.Version, LauncherVersion: cfg.launcherVersion, Child: cfg.child,
 		Disabled: disabled, TrialPeriod: cfg.UpgradeTrialPeriod, Timeout: cfg.UpgradeTimeout,
-		Documents: syncer, Wakeup: wakeup, Heartbeat: s.trigger.Wakeup, Server: upgrade.NewServer(s.link),
+		Documents: syncer, Wakeup: wakeup, Heartbeat: s.trigger.Wakeup, Server: upgrade.NewServer(s.client),
 		Commands: s.dispatcher, Node: s.node, Jitter: s.jitter.Fork("upgrades"), Log: cfg.Log,
 	}), syncer
 }

@@ -24,7 +24,7 @@ func newMesh(cfg Config, s services) (*mesh.Manager, error) {
 	}
 	return mesh.New(mesh.Config{
 		Allowed: cfg.Mesh, Names: mesh.NewNames(ns.Name, meshDir(cfg)), State: s.dir, Node: s.node,
-		Proxy: s.ingress, Server: s.link, Status: s.tracker, Heartbeat: s.trigger.Wakeup, Log: cfg.Log,
+		Proxy: s.ingress, Server: s.client, Status: s.tracker, Heartbeat: s.trigger.Wakeup, Log: cfg.Log,
 	}), nil
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/ingress"
 	"github.com/beckon-fleet/beckon/agent/internal/isolation"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/logs"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
@@ -37,6 +36,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 	"github.com/beckon-fleet/beckon/agent/internal/secret"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
@@ -49,7 +49,7 @@ type services struct {
 	publicDir   localapi.PublicDir
 	node        *state.Node
 	journal     *journal.Journal
-	link        *link.Link
+	client      *serverclient.Client
 	jitter      *retry.Jitter
 	tracker     *status.Tracker
 	trigger     *status.HeartbeatTrigger
@@ -79,9 +79,9 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	if err != nil {
 		return nil, err
 	}
-	l := network.AgentLink(node, j.Session())
+	client := network.AgentClient(node, j.Session())
 	jitter := retry.NewJitter(cfg.JitterSeed)
-	tracker := status.NewTracker(dir, l, log)
+	tracker := status.NewTracker(dir, client, log)
 	trigger := status.NewHeartbeatTrigger()
 	runner := loop.NewRunner(jitter.Fork("runner"), tracker, log)
 	resultReady := loop.NewSignal()
@@ -102,7 +102,7 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 		Dir: caddyLauncher.RuntimeDir(), Launcher: caddyLauncher, Node: node, Heartbeat: trigger.Wakeup, Log: log,
 	})
 	docs := docsync.Config{
-		Interval: cfg.Intervals.Resync, Node: node, Events: events, Link: l, Runner: runner, Log: log,
+		Interval: cfg.Intervals.Resync, Node: node, Events: events, Client: client, Runner: runner, Log: log,
 	}
 	routes := docsync.NewRoutesSyncer(docs, dir, proxy)
 
@@ -114,35 +114,36 @@ func wire(cfg Config, network netconf.Network, dir *state.Dir, id *state.Identit
 	// Command execution.
 	dispatcher := dispatch.New(dispatch.Config{
 		Node: id.NodeID, Keys: node, Tier: node, Journal: j,
-		Acker: command.NewAcker(node, l), Results: resultReady, Events: events,
-		Backoff: jitter.Fork("dispatch").Backoff, Clock: l.Now, Log: log,
+		Acker: command.NewAcker(node, client), Results: resultReady, Events: events,
+		Backoff: jitter.Fork("dispatch").Backoff, Clock: client.Now, Log: log,
 	})
-	w, err := wireWorkloads(cfg, dir, id.NodeID, l, dispatcher, events, proxy)
+	w, err := wireWorkloads(cfg, dir, id.NodeID, client, dispatcher, events, proxy)
 	if err != nil {
 		return nil, err
 	}
-	data, err := wireData(cfg, dir, id.NodeID, l, isolator, w)
+	data, err := wireData(cfg, dir, id.NodeID, client, isolator, w)
 	if err != nil {
 		return nil, errors.Join(err, w.appStore.Close())
 	}
-	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, l)
+	diagnostics := doctor.NewHandler(cfg.doctorConfig(), network, node, client)
 	data.registerHandlers(dispatcher)
 	if err := registerHandlers(dispatcher, w, diagnostics, routes); err != nil {
 		return nil, errors.Join(err, w.appStore.Close())
 	}
 
 	// Secrets, SSH access and app logs.
-	secrets := secret.New(secret.Config{NodeID: id.NodeID, Dir: dir, Journal: j, Clock: l.Now, Log: log})
+	secrets := secret.New(secret.Config{NodeID: id.NodeID, Dir: dir, Journal: j, Clock: client.Now, Log: log})
 	ssh := access.New(access.Config{
 		NodeID: id.NodeID, Dir: publicDir, Journal: j, Keys: node, Clock: cfg.Clock, Log: log,
 	})
 	appLogs := logs.New(logs.Config{
 		Sources: map[api.Runtime]logs.Source{api.RuntimeDocker: w.engine, api.RuntimeProcess: w.processes},
-		Apps:    w.apps, Server: logs.LinkServer{Link: l}, Retry: jitter.Fork("logs"), Clock: cfg.Clock, Log: log,
+		Apps:    w.apps, Server: logs.RemoteServer{Client: client},
+		Retry: jitter.Fork("logs"), Clock: cfg.Clock, Log: log,
 	})
 
 	return wireLoops(cfg, network, services{
-		dir: dir, publicDir: publicDir, node: node, journal: j, link: l,
+		dir: dir, publicDir: publicDir, node: node, journal: j, client: client,
 		jitter: jitter, tracker: tracker, trigger: trigger, runner: runner,
 		resultReady: resultReady, events: events, dispatcher: dispatcher, isolation: isolator, data: data,
 		workloads: w, secrets: secrets, ssh: ssh, appLogs: appLogs, ingress: proxy, docs: docs, routes: routes,
@@ -162,7 +163,8 @@ type workloads struct {
 // wireWorkloads constructs the container and process runtimes and the app
 // reconciler. The caller must close the returned appStore.
 func wireWorkloads(
-	cfg Config, dir *state.Dir, nodeID string, l *link.Link, commands *dispatch.Dispatcher, events *report.Events,
+	cfg Config, dir *state.Dir, nodeID string, client *serverclient.Client,
+	commands *dispatch.Dispatcher, events *report.Events,
 	proxy *ingress.Manager,
 ) (workloads, error) {
 	ns, err := dir.Namespace()
@@ -171,7 +173,7 @@ func wireWorkloads(
 	}
 	engine, err := docker.New(docker.Config{
 		Host: cfg.Docker, Dial: cfg.Dial, Namespace: ns.Name, NodeID: nodeID,
-		Registry: registry.NewProxy(dir.Path("pushes"), registry.LinkServer{Link: l}),
+		Registry: registry.NewProxy(dir.Path("pushes"), registry.RemoteServer{Client: client}),
 	})
 	if err != nil {
 		return workloads{}, err
@@ -181,7 +183,7 @@ func wireWorkloads(
 		return workloads{}, err
 	}
 	processes := process.New(process.Config{Dir: process.DefaultDir(cfg.StateDir), Log: cfg.Log})
-	files := file.NewCache(dir.Path("downloads"), file.New(l))
+	files := file.NewCache(dir.Path("downloads"), file.New(client))
 	mounts := mount.New(dir.Path(state.MountsDir), files)
 	apps := app.New(app.Config{
 		Runtimes: map[api.Runtime]workload.Runtime{
@@ -195,7 +197,7 @@ func wireWorkloads(
 	}, stored)
 	return workloads{
 		engine: engine, processes: processes, mounts: mounts, appStore: store, apps: apps,
-		builder: newBuilder(cfg, dir, ns.Name, l, engine),
+		builder: newBuilder(cfg, dir, ns.Name, client, engine),
 	}, nil
 }
 
@@ -213,25 +215,26 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	}
 	reporter := report.NewReporter(report.Config{
 		Interval: cfg.Intervals.Observe, Apps: s.apps, Dispatcher: s.dispatcher, Journal: s.journal,
-		Events: s.events, Status: s.tracker, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
+		Events: s.events, Status: s.tracker, Heartbeat: s.trigger, Client: s.client, Runner: s.runner, Log: log,
 	})
 	results := command.NewResultSender(command.ResultSenderConfig{
 		Interval: resync, Wakeup: s.resultReady, Journal: s.journal,
-		Events: s.events, Heartbeat: s.trigger, Link: s.link, Runner: s.runner, Log: log,
+		Events: s.events, Heartbeat: s.trigger, Client: s.client, Runner: s.runner, Log: log,
 	})
 
 	// Loops that fetch a resource from the server when its cursor (change
 	// counter) changes.
 	fetcher := command.NewFetcher(command.FetcherConfig{
 		NodeConfig: docsync.NewConfigSyncer(s.docs, cfg.Level, s.trigger, sampler),
-		Interval:   resync, Node: s.node, Dispatcher: s.dispatcher, Journal: s.journal, Link: s.link, Runner: s.runner,
+		Interval:   resync, Node: s.node, Dispatcher: s.dispatcher, Journal: s.journal,
+		Client: s.client, Runner: s.runner,
 	})
 	secretsSyncer := docsync.NewSecretsSyncer(s.docs, s.dir)
 	accessSyncer := docsync.NewAccessSyncer(s.docs, s.ssh)
 	peersSyncer := docsync.NewPeersSyncer(s.docs, s.dir, tunnels)
 	upgrades, upgradeSyncer := newUpgrades(cfg, s)
-	leases := logs.NewLeasePoller(s.appLogs, s.link, s.runner, resync)
-	renewer := enroll.NewRenewer(s.node, s.link, s.runner, s.jitter.Fork("renew"), log)
+	leases := logs.NewLeasePoller(s.appLogs, s.client, s.runner, resync)
+	renewer := enroll.NewRenewer(s.node, s.client, s.runner, s.jitter.Fork("renew"), log)
 
 	// Loops that receive cursors from the server and wake the loops above.
 	router := nudge.Router{
@@ -244,7 +247,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 	watcher := nudge.NewWatcher(nudge.Config{
 		Transport: cmp.Or(network.Settings.Transport, nudge.Auto), PollWait: cfg.Intervals.Poll,
 		Node: s.node, Router: router, Status: s.tracker.TransportTracker, Heartbeat: s.trigger,
-		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("nudge"), Log: log,
+		Client: s.client, Runner: s.runner, Jitter: s.jitter.Fork("nudge"), Log: log,
 	})
 	registryMonitor := newRegistryMonitor(cfg, s)
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
@@ -253,13 +256,14 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 			Builder: s.builder, Registry: registryMonitor, Upgrades: upgrades, Results: results, Reporter: reporter,
 		},
 		Node: s.node, Status: s.tracker.TransportTracker, Trigger: s.trigger, Renewer: renewer, Router: router,
-		Link: s.link, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
+		Client: s.client, Runner: s.runner, Jitter: s.jitter.Fork("heartbeat"), Clock: cfg.Clock, Log: log,
 		Alive: cfg.alive,
 	})
 
 	a := &Agent{
-		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, link: s.link, dispatcher: s.dispatcher,
-		cfg: cfg, appStore: s.appStore, isolation: s.isolation,
+		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, client: s.client,
+		dispatcher: s.dispatcher,
+		cfg:        cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []loop.Task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
 			s.builder, upgrades, tunnels,
@@ -268,11 +272,11 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 		},
 		approvedTasks: []loop.Task{
 			results, reporter, leases, secretsSyncer, accessSyncer, s.routes, s.isolation, registryMonitor,
-			upgradeSyncer, peersSyncer, mesh.NewReporter(tunnels, s.link, s.runner),
-			ingress.NewReporter(s.ingress, s.link, s.runner),
-			postgres.NewReporter(s.data.databases, s.link, s.runner),
-			secret.NewUploader(s.secrets, s.link, s.runner, resync),
-			access.NewUploader(s.ssh, s.link, s.runner, resync),
+			upgradeSyncer, peersSyncer, mesh.NewReporter(tunnels, s.client, s.runner),
+			ingress.NewReporter(s.ingress, s.client, s.runner),
+			postgres.NewReporter(s.data.databases, s.client, s.runner),
+			secret.NewUploader(s.secrets, s.client, s.runner, resync),
+			access.NewUploader(s.ssh, s.client, s.runner, resync),
 		},
 	}
 	if !cfg.DisableLocalAPI {
@@ -283,7 +287,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 
 func newRegistryMonitor(cfg Config, s services) *registryhealth.Monitor {
 	return registryhealth.New(registryhealth.Config{
-		Engine: s.engine, Status: s.tracker, Trigger: s.trigger, Link: s.link,
+		Engine: s.engine, Status: s.tracker, Trigger: s.trigger, Client: s.client,
 		Jitter: s.jitter.Fork("registry"), Log: cfg.Log,
 	})
 }

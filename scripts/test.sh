@@ -128,7 +128,7 @@ test)
 	# The most concurrent code. make test-full checks everything for races.
 	run_tests "race detector tests" "${race[@]}" -short \
 		./server/internal/{command,event,heartbeat,logs,nudge,store} \
-		./agent/internal/{dispatch,journal,link,logs,loop}
+		./agent/internal/{dispatch,journal,logs,loop,serverclient}
 	;;
 test-full)
 	export RAPID_SEED=1 BECKON_TEST_FULL=1

@@ -38,8 +38,8 @@ var layers = map[string][][]string{
 	},
 	"agent": {
 		{
-			"workload", "disk", "redact", "hostinfo", "link", "localapi", "boltfile", "state", "retry", "upstream",
-			"buildkit", "cgroup", "dockerfile", "service", "iptables", "netflags", "kubeapi",
+			"workload", "disk", "redact", "hostinfo", "serverclient", "localapi", "boltfile", "state", "retry",
+			"upstream", "buildkit", "cgroup", "dockerfile", "service", "iptables", "netflags", "kubeapi",
 		},
 		{"archive", "journal", "desired", "file", "transfer", "loop", "netconf", "sqldump", "backup", "registry", "versions"},
 		{
@@ -73,7 +73,7 @@ var packageImporters = map[string][]string{
 	"api/seal": {"..."},
 	"api/client": append([]string{
 		"agent/internal/doctor", "agent/internal/enroll", "agent/internal/retry", "agent/internal/nudge",
-		"agent/internal/link", "agent/internal/localapi", "agent/internal/probe", "server/internal/conformance",
+		"agent/internal/serverclient", "agent/internal/localapi", "agent/internal/probe", "server/internal/conformance",
 		"server/internal/console", "agent/internal/file", "agent/internal/transfer", "agent/internal/registry",
 	}, cliPackages...),
 	"internal/agechunk":    {"server/internal/transfer", "agent/internal/transfer"},
@@ -126,7 +126,7 @@ var moduleImporters = map[string][]string{
 	"github.com/opencontainers":           {"server/internal/registry", "agent/internal/registry", "agent/internal/docker"},
 	"github.com/pires/go-proxyproto":      {"server"},
 	"github.com/prometheus/client_golang": {"server/internal/metric"},
-	"github.com/r3labs/sse/v2":            {"server/internal/nudge", "agent/internal/link"},
+	"github.com/r3labs/sse/v2":            {"server/internal/nudge", "agent/internal/serverclient"},
 	"github.com/robfig/cron/v3":           {"server/internal/backupschedule"},
 	"github.com/sirupsen/logrus":          {"server/internal/compose"},
 	"github.com/compose-spec/compose-go":  {"server/internal/compose"},
@@ -156,7 +156,7 @@ var moduleImporters = map[string][]string{
 		"agent/internal/disk", "agent/internal/mount", "agent/internal/volumetar", "e2e/harness/browser/launcher",
 		"agent/internal/cgroup", "agent/internal/wireguard",
 	},
-	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/link"}, // to disable reconnects in r3labs/sse
+	"gopkg.in/cenkalti/backoff.v1": {"agent/internal/serverclient"}, // to disable reconnects in r3labs/sse
 	"modernc.org/sqlite":           {"server/internal/store", "e2e/bench/..."},
 	"github.com/go-logr/logr":      {"agent/internal/kubewatch"}, // to adapt klog
 	"k8s.io": {

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -48,7 +48,7 @@ type Config struct {
 	NodeID  string
 	Dir     localapi.PublicDir
 	Journal *journal.Journal
-	Keys    link.KeySource
+	Keys    serverclient.KeySource
 	Clock   func() time.Time // local clock
 	Log     *slog.Logger
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/buildpacks"
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
 	"github.com/beckon-fleet/beckon/agent/internal/file"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/redact"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -44,17 +44,19 @@ type Server interface {
 	ResolveBaseImage(context.Context, api.ResolveBaseImageRequest) (api.ManifestDigest, error)
 }
 
-// LinkServer implements [Server] over the agent's connection.
-type LinkServer struct{ Link *link.Link }
+// RemoteServer implements [Server] over the agent's connection.
+type RemoteServer struct{ Client *serverclient.Client }
 
 // PostLog calls [api.PostBuildLog].
-func (s LinkServer) PostLog(ctx context.Context, req api.PostBuildLogRequest) (api.PostBuildLogResponse, error) {
-	return link.Call(ctx, s.Link, api.PostBuildLog, req, 0)
+func (s RemoteServer) PostLog(ctx context.Context, req api.PostBuildLogRequest) (api.PostBuildLogResponse, error) {
+	return serverclient.Call(ctx, s.Client, api.PostBuildLog, req, 0)
 }
 
 // ResolveBaseImage calls [api.ResolveBaseImage].
-func (s LinkServer) ResolveBaseImage(ctx context.Context, req api.ResolveBaseImageRequest) (api.ManifestDigest, error) {
-	return link.Call(ctx, s.Link, api.ResolveBaseImage, req, 0)
+func (s RemoteServer) ResolveBaseImage(
+	ctx context.Context, req api.ResolveBaseImageRequest,
+) (api.ManifestDigest, error) {
+	return serverclient.Call(ctx, s.Client, api.ResolveBaseImage, req, 0)
 }
 
 // Registry transfers images between the engine and the built-in registry.

@@ -3,7 +3,7 @@ package command
 import (
 	"context"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -11,12 +11,14 @@ import (
 
 // Acker acknowledges commands for the dispatcher. See PROTOCOL.md, "Acknowledgement".
 type Acker struct {
-	node *state.Node
-	link *link.Link
+	node   *state.Node
+	client *serverclient.Client
 }
 
 // NewAcker returns an Acker.
-func NewAcker(node *state.Node, l *link.Link) *Acker { return &Acker{node: node, link: l} }
+func NewAcker(node *state.Node, client *serverclient.Client) *Acker {
+	return &Acker{node: node, client: client}
+}
 
 // Ack requests permission to run a command and returns its decrypted secrets. If
 // they cannot be decrypted it returns [api.Internal], so that the ack is retried.
@@ -28,7 +30,7 @@ func (a *Acker) Ack(ctx context.Context, commandID string) (secrets api.CommandS
 		return api.CommandSecrets{}, err
 	}
 	req := api.AckRequest{ID: commandID, Capabilities: api.Capabilities()}
-	res, err := link.Call(ctx, a.link, api.Ack, req, 0)
+	res, err := serverclient.Call(ctx, a.client, api.Ack, req, 0)
 	if err == nil && res.Secrets != nil { // the node joined without an encryption key
 		return *res.Secrets, nil
 	}

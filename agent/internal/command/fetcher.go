@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/docsync"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
@@ -26,7 +26,7 @@ type FetcherConfig struct {
 	NodeConfig *docsync.Syncer
 	Dispatcher *dispatch.Dispatcher
 	Journal    *journal.Journal
-	Link       *link.Link
+	Client     *serverclient.Client
 	Runner     *loop.Runner
 }
 
@@ -89,7 +89,7 @@ func (f *Fetcher) step(ctx context.Context) (time.Duration, error) {
 // fetch dispatches every page of commands and reports whether there were any.
 func (f *Fetcher) fetch(ctx context.Context) (found bool, err error) {
 	for after := int64(0); ; {
-		res, err := link.Call(ctx, f.cfg.Link, api.FetchCommands, api.CommandsRequest{After: after}, 0)
+		res, err := serverclient.Call(ctx, f.cfg.Client, api.FetchCommands, api.CommandsRequest{After: after}, 0)
 		if err != nil {
 			return false, err
 		}

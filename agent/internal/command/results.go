@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
@@ -33,7 +33,7 @@ type ResultSenderConfig struct {
 	Journal   *journal.Journal
 	Events    *report.Events
 	Heartbeat *status.HeartbeatTrigger
-	Link      *link.Link
+	Client    *serverclient.Client
 	Runner    *loop.Runner
 	Log       *slog.Logger
 }
@@ -100,13 +100,13 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 // so that it does not block later results. The journal retains the original.
 func (s *ResultSender) send(ctx context.Context, id string, result api.Result) error {
 	req := api.ResultRequest{ID: id, Result: result}
-	_, err := link.Call(ctx, s.cfg.Link, api.PostResult, req, 0)
+	_, err := serverclient.Call(ctx, s.cfg.Client, api.PostResult, req, 0)
 	if !retry.IsTooLarge(err) {
 		return err
 	}
 	s.cfg.Events.RecordTooLarge("the result of command " + id)
 	if truncate(&req.Result) {
-		_, err = link.Call(ctx, s.cfg.Link, api.PostResult, req, 0)
+		_, err = serverclient.Call(ctx, s.cfg.Client, api.PostResult, req, 0)
 	}
 	return err
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/report"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -67,13 +67,13 @@ func TestOversizedResultDoesNotBlockLaterResults(t *testing.T) {
 		}
 	}
 	proxy := new(limitingProxy)
-	l := link.New(link.Config{
+	client := serverclient.New(serverclient.Config{
 		Server: "https://server", Clock: time.Now,
 		WrapTransport: func(http.RoundTripper) http.RoundTripper { return proxy },
 	}, nil)
-	defer l.Close()
+	defer client.Close()
 	sender := NewResultSender(ResultSenderConfig{
-		Journal: j, Link: l, Events: report.NewEvents(time.Now), Heartbeat: status.NewHeartbeatTrigger(),
+		Journal: j, Client: client, Events: report.NewEvents(time.Now), Heartbeat: status.NewHeartbeatTrigger(),
 	})
 
 	if _, err := sender.step(t.Context()); err != nil {

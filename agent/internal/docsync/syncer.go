@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -24,7 +24,7 @@ type Config struct {
 	Interval time.Duration // refetch this often even if the cursor is unchanged
 	Node     *state.Node
 	Events   EventRecorder // optional; rejected documents are always logged
-	Link     *link.Link
+	Client   *serverclient.Client
 	Runner   *loop.Runner
 	Log      *slog.Logger
 }
@@ -135,7 +135,7 @@ func (s *Syncer) syncNow(ctx context.Context) error {
 func (s *Syncer) fetch(ctx context.Context) (cursor string, err error) {
 	s.fetchMu.Lock()
 	defer s.fetchMu.Unlock()
-	envelope, err := link.Call(ctx, s.cfg.Link, s.endpoint, api.DocumentRequest{After: s.seq}, 0)
+	envelope, err := serverclient.Call(ctx, s.cfg.Client, s.endpoint, api.DocumentRequest{After: s.seq}, 0)
 	if retry.IsRejected(err) { // for example, by an older server
 		s.cfg.Log.Debug("the server does not provide this document", "document", s.name, "err", err)
 		return "", nil

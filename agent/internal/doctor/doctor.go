@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
@@ -85,10 +85,10 @@ func Diagnose(ctx context.Context, cfg Config, opts Options) (_ api.Diagnosis, e
 		return c.diagnosis(), nil
 	}
 	c.checkService(ctx, saved)
-	l := c.newLink()
-	defer l.Close()
-	if c.run(ctx, l) {
-		_, err := link.Call(ctx, l, api.PostDiagnosis, api.DiagnosisRequest{Diagnosis: c.diagnosis()}, 0)
+	client := c.newClient()
+	defer client.Close()
+	if c.run(ctx, client) {
+		_, err := serverclient.Call(ctx, client, api.PostDiagnosis, api.DiagnosisRequest{Diagnosis: c.diagnosis()}, 0)
 		c.passOrFail("report", err, "uploaded to the server", "")
 	}
 	return c.diagnosis(), nil
@@ -99,52 +99,52 @@ type Handler struct {
 	cfg     Config
 	network netconf.Network
 	node    *state.Node
-	link    *link.Link
+	client  *serverclient.Client
 }
 
-// NewHandler returns a Handler that checks the path to l's current server.
-func NewHandler(cfg Config, network netconf.Network, node *state.Node, l *link.Link) *Handler {
-	return &Handler{cfg: cfg, network: network, node: node, link: l}
+// NewHandler returns a Handler that checks the path to client's current server.
+func NewHandler(cfg Config, network netconf.Network, node *state.Node, client *serverclient.Client) *Handler {
+	return &Handler{cfg: cfg, network: network, node: node, client: client}
 }
 
 // Diagnose implements [api.Diagnostics]. It uses its own connections.
 func (h *Handler) Diagnose(ctx context.Context, p api.DiagnosticsPayload) (api.Diagnosis, error) {
 	id := h.node.Identity()
 	c := &checker{
-		cfg: h.cfg, network: h.network, id: id, server: h.link.Server(), pins: id.Pins(),
+		cfg: h.cfg, network: h.network, id: id, server: h.client.Server(), pins: id.Pins(),
 		duration: cmp.Or(time.Duration(p.StreamDurationS)*time.Second, defaultStreamDuration),
 	}
-	l := c.newLink()
-	defer l.Close()
-	c.run(ctx, l)
+	client := c.newClient()
+	defer client.Close()
+	c.run(ctx, client)
 	return c.diagnosis(), nil
 }
 
-func (c *checker) newLink() *link.Link {
+func (c *checker) newClient() *serverclient.Client {
 	if c.id == nil {
-		return c.network.AnonymousLink(c.server, c.pins...)
+		return c.network.AnonymousClient(c.server, c.pins...)
 	}
-	return c.network.TemporaryLink(c.server, c.id, c.pins)
+	return c.network.TemporaryClient(c.server, c.id, c.pins)
 }
 
 // run checks Docker and then each step on the path to the server, stopping at the
 // first failure. It reports whether the server authenticated the node.
-func (c *checker) run(ctx context.Context, l *link.Link) bool {
+func (c *checker) run(ctx context.Context, client *serverclient.Client) bool {
 	hasDocker := c.checkDocker(ctx)
 	c.checkIsolation()
 	c.checkMesh()
 	c.checkUpgrade()
-	c.pass("proxy", l.ProxyRoute())
-	if c.network.Link.Dial == nil && !c.checkFirstHop(ctx) {
+	c.pass("proxy", client.ProxyRoute())
+	if c.network.ClientConfig.Dial == nil && !c.checkFirstHop(ctx) {
 		return false
 	}
-	if !c.checkServer(ctx, l) {
+	if !c.checkServer(ctx, client) {
 		return false
 	}
 	if hasDocker {
-		c.checkRegistry(ctx, l)
+		c.checkRegistry(ctx, client)
 	}
-	c.checkTransports(ctx, l)
+	c.checkTransports(ctx, client)
 	return true
 }
 

@@ -67,7 +67,7 @@ func probeWrite(dir string) error {
 func (c *checker) checkDocker(ctx context.Context) bool {
 	var version string
 	var supportErr error
-	engine, err := docker.New(docker.Config{Host: c.cfg.Docker, Dial: c.network.Link.Dial})
+	engine, err := docker.New(docker.Config{Host: c.cfg.Docker, Dial: c.network.ClientConfig.Dial})
 	if err == nil {
 		if version, err = engine.Version(ctx); err == nil {
 			supportErr = engine.CheckRegistrySupport(ctx)

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -23,14 +23,14 @@ import (
 func (c *checker) checkFirstHop(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	address := c.network.Link.Proxy.FirstHop(c.server)
+	address := c.network.ClientConfig.Proxy.FirstHop(c.server)
 	host, _, err := net.SplitHostPort(address)
 	if !c.passOrFail("address", err, address, "") {
 		return false
 	}
 	dnsAdvice := "check /etc/resolv.conf; if only a proxy can resolve the name, set --proxy"
 	tcpAdvice := "check that the server is running, the port is correct and no firewall blocks it, or set --proxy"
-	if c.network.Link.Proxy.Proxied(c.server) {
+	if c.network.ClientConfig.Proxy.Proxied(c.server) {
 		dnsAdvice = "check the proxy's host name and /etc/resolv.conf"
 		tcpAdvice = "check that the proxy is running, the port is correct and no firewall blocks it"
 	}
@@ -49,16 +49,16 @@ func (c *checker) checkFirstHop(ctx context.Context) bool {
 }
 
 // checkServer verifies that the peer is the expected server and accepts this node.
-func (c *checker) checkServer(ctx context.Context, l *link.Link) bool {
+func (c *checker) checkServer(ctx context.Context, serverClient *serverclient.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	probe, err := l.Probe(ctx)
-	if proxyErr, ok := errors.AsType[*link.ProxyError](err); ok {
+	probe, err := serverClient.Probe(ctx)
+	if proxyErr, ok := errors.AsType[*serverclient.ProxyError](err); ok {
 		c.fail("connect", proxyErr, "")
 		return false
 	}
 	if resp := probe.Response; resp != nil {
-		if c.network.Link.Proxy.Proxied(c.server) {
+		if c.network.ClientConfig.Proxy.Proxied(c.server) {
 			c.pass("connect", "the proxy allows the connection")
 		}
 		if resp.TLS != nil && !c.checkTLS(*resp.TLS, probe.ServerTime) {
@@ -72,12 +72,12 @@ func (c *checker) checkServer(ctx context.Context, l *link.Link) bool {
 		roundTrip := c.cfg.Clock().Sub(probe.SentAt)
 		c.checkClock(probe.SentAt.Add(roundTrip / 2).Sub(probe.ServerTime))
 	}
-	return c.checkProtocol(probe.Response.Header) && c.checkAuthentication(ctx, l)
+	return c.checkProtocol(probe.Response.Header) && c.checkAuthentication(ctx, serverClient)
 }
 
 // checkRegistry verifies that the node can reach the built-in registry.
-func (c *checker) checkRegistry(ctx context.Context, l *link.Link) {
-	_, err := link.Call(ctx, l, api.GetRegistry, api.RegistryRequest{}, 0)
+func (c *checker) checkRegistry(ctx context.Context, serverClient *serverclient.Client) {
+	_, err := serverclient.Call(ctx, serverClient, api.GetRegistry, api.RegistryRequest{}, 0)
 	switch {
 	case errors.Is(err, api.AwaitingApproval):
 	case errors.Is(err, api.NotFound):
@@ -115,7 +115,7 @@ func (c *checker) checkTLS(cs tls.ConnectionState, now time.Time) bool {
 // isTrustedProxy reports whether chain was issued by a CA given with --proxy-ca.
 func (c *checker) isTrustedProxy(chain []*x509.Certificate, now time.Time) bool {
 	server, err := url.Parse(c.server)
-	if err != nil || c.network.Link.ProxyCAs == nil {
+	if err != nil || c.network.ClientConfig.ProxyCAs == nil {
 		return false
 	}
 	intermediates := x509.NewCertPool()
@@ -123,7 +123,8 @@ func (c *checker) isTrustedProxy(chain []*x509.Certificate, now time.Time) bool 
 		intermediates.AddCert(cert)
 	}
 	_, err = chain[0].Verify(x509.VerifyOptions{
-		DNSName: server.Hostname(), Roots: c.network.Link.ProxyCAs, Intermediates: intermediates, CurrentTime: now,
+		DNSName: server.Hostname(), Roots: c.network.ClientConfig.ProxyCAs,
+		Intermediates: intermediates, CurrentTime: now,
 	})
 	return err == nil
 }
@@ -151,13 +152,13 @@ func (c *checker) checkProtocol(header http.Header) bool {
 	return c.passOrFail("protocol", err, strconv.Itoa(api.Protocol), "upgrade whichever is older")
 }
 
-func (c *checker) checkAuthentication(ctx context.Context, l *link.Link) bool {
+func (c *checker) checkAuthentication(ctx context.Context, serverClient *serverclient.Client) bool {
 	const check = "authentication"
 	if c.id == nil {
 		c.warn(check, "this machine has not joined; skipping the remaining checks", "join the fleet")
 		return false
 	}
-	err := l.ProbeStream(ctx, false, 0, 0, func(string, []byte) {})
+	err := serverClient.ProbeStream(ctx, false, 0, 0, func(string, []byte) {})
 	if apiErr, ok := errors.AsType[*api.Error](err); ok { // checkStream reports other errors
 		c.fail(check, apiErr, "")
 		return false

@@ -43,7 +43,7 @@ func (c *checker) checkService(ctx context.Context, saved state.NetworkSettings)
 	case sameRoute(service, c.network, c.server):
 		c.pass(check, "the systemd unit and this shell use the same proxy settings")
 	default:
-		route := service.Link.Proxy.Describe(c.server)
+		route := service.ClientConfig.Proxy.Describe(c.server)
 		c.warn(check, "the systemd unit's proxy settings differ from this shell's: "+route, advice)
 	}
 }
@@ -51,7 +51,7 @@ func (c *checker) checkService(ctx context.Context, saved state.NetworkSettings)
 func sameRoute(a, b netconf.Network, server string) bool {
 	return strings.TrimPrefix(a.Settings.Proxy, "http://") == strings.TrimPrefix(b.Settings.Proxy, "http://") &&
 		a.Settings.CredentialsFile == b.Settings.CredentialsFile &&
-		a.Link.Proxy.FirstHop(server) == b.Link.Proxy.FirstHop(server)
+		a.ClientConfig.Proxy.FirstHop(server) == b.ClientConfig.Proxy.FirstHop(server)
 }
 
 // unitEnvironment returns the environment of the beckon-agent unit, with its

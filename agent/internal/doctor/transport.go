@@ -7,26 +7,26 @@ import (
 	"sync"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 // checkTransports tests the notification transports and the request size limit concurrently.
-func (c *checker) checkTransports(ctx context.Context, l *link.Link) {
+func (c *checker) checkTransports(ctx context.Context, client *serverclient.Client) {
 	var wg sync.WaitGroup
-	wg.Go(func() { c.checkStream(ctx, l, "stream", false) })
-	wg.Go(func() { c.checkStream(ctx, l, "stream over HTTP/1.1", true) })
-	wg.Go(func() { c.checkLongPoll(ctx, l) })
-	wg.Go(func() { c.checkRequestSize(ctx, l) })
+	wg.Go(func() { c.checkStream(ctx, client, "stream", false) })
+	wg.Go(func() { c.checkStream(ctx, client, "stream over HTTP/1.1", true) })
+	wg.Go(func() { c.checkLongPoll(ctx, client) })
+	wg.Go(func() { c.checkRequestSize(ctx, client) })
 	wg.Wait()
 }
 
 // checkStream detects whether a stream is blocked, buffered or cut.
-func (c *checker) checkStream(ctx context.Context, l *link.Link, check string, http1 bool) {
+func (c *checker) checkStream(ctx context.Context, client *serverclient.Client, check string, http1 bool) {
 	start := time.Now()
 	var firstEvent, secondEvent, completed time.Duration // time until arrival; zero if it did not arrive
-	err := l.ProbeStream(ctx, http1, 0, c.duration, func(event string, _ []byte) {
+	err := client.ProbeStream(ctx, http1, 0, c.duration, func(event string, _ []byte) {
 		switch event {
 		case api.StreamOpening:
 			firstEvent = elapsed(start)
@@ -52,10 +52,10 @@ func (c *checker) checkStream(ctx context.Context, l *link.Link, check string, h
 }
 
 // checkLongPoll detects whether a proxy times out a slow response.
-func (c *checker) checkLongPoll(ctx context.Context, l *link.Link) {
+func (c *checker) checkLongPoll(ctx context.Context, client *serverclient.Client) {
 	const check = "long poll"
 	start, completed := time.Now(), false
-	err := l.ProbeStream(ctx, false, c.duration, 0, func(event string, _ []byte) {
+	err := client.ProbeStream(ctx, false, c.duration, 0, func(event string, _ []byte) {
 		completed = completed || event == api.StreamReconnect
 	})
 	if completed {
@@ -69,12 +69,12 @@ func (c *checker) checkLongPoll(ctx context.Context, l *link.Link) {
 
 // checkRequestSize estimates the largest request body that reaches the server.
 // A command result can be up to 64 KiB.
-func (c *checker) checkRequestSize(ctx context.Context, l *link.Link) {
+func (c *checker) checkRequestSize(ctx context.Context, client *serverclient.Client) {
 	const check, advice = "large requests", "raise proxy request body limits to 1 MB"
 	var lastErr error
 	for _, kB := range []int{1000, 100, 10} {
 		req := api.DiagnosisRequest{Diagnosis: c.diagnosis(), Padding: strings.Repeat(".", kB*1000)}
-		_, err := link.Call(ctx, l, api.PostDiagnosis, req, 0)
+		_, err := serverclient.Call(ctx, client, api.PostDiagnosis, req, 0)
 		switch {
 		case err != nil:
 			lastErr = err

@@ -12,9 +12,9 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
@@ -92,10 +92,10 @@ func (j Joiner) Join(ctx context.Context, key state.Key, req api.JoinRequest) (*
 
 // send retries the request until it succeeds, fails permanently, or ctx is done.
 func (j Joiner) send(ctx context.Context, req api.JoinRequest) (api.JoinResponse, error) {
-	l := j.Network.AnonymousLink(j.Target.Server, j.Target.Pin)
-	defer l.Close()
+	c := j.Network.AnonymousClient(j.Target.Server, j.Target.Pin)
+	defer c.Close()
 	for failures := 1; ; failures++ {
-		res, err := link.Call(ctx, l, api.Join, req, 0)
+		res, err := serverclient.Call(ctx, c, api.Join, req, 0)
 		if err == nil || isPermanent(err) || ctx.Err() != nil {
 			return res, err
 		}

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -24,7 +24,7 @@ const rotationJitter = 30 * time.Second
 // called from other goroutines.
 type Renewer struct {
 	node   *state.Node
-	link   *link.Link
+	client *serverclient.Client
 	runner *loop.Runner
 	jitter *retry.Jitter
 	log    *slog.Logger
@@ -38,8 +38,10 @@ type Renewer struct {
 }
 
 // NewRenewer returns a Renewer that installs new certificates in node and l.
-func NewRenewer(node *state.Node, l *link.Link, runner *loop.Runner, jitter *retry.Jitter, log *slog.Logger) *Renewer {
-	return &Renewer{node: node, link: l, runner: runner, jitter: jitter, log: log}
+func NewRenewer(
+	node *state.Node, client *serverclient.Client, runner *loop.Runner, jitter *retry.Jitter, log *slog.Logger,
+) *Renewer {
+	return &Renewer{node: node, client: client, runner: runner, jitter: jitter, log: log}
 }
 
 // ObserveCursor schedules an early renewal if the trust generation (the version
@@ -84,7 +86,7 @@ func (r *Renewer) RenewIfDue(ctx context.Context) {
 }
 
 func (r *Renewer) due() bool {
-	if !r.link.Now().Before(r.node.Identity().RenewAt(api.CertificateBackdate)) {
+	if !r.client.Now().Before(r.node.Identity().RenewAt(api.CertificateBackdate)) {
 		return true
 	}
 	r.mu.Lock()
@@ -108,7 +110,7 @@ func (r *Renewer) Renew(ctx context.Context) error {
 		return err
 	}
 	req := api.RenewRequest{CSR: csr, EncryptionKey: key.EncryptionKey(), CASHA256: string(id.Pins()[0])}
-	res, err := link.Call(ctx, r.link, api.Renew, req, 0)
+	res, err := serverclient.Call(ctx, r.client, api.Renew, req, 0)
 	if err != nil {
 		return err
 	}
@@ -121,7 +123,7 @@ func (r *Renewer) Renew(ctx context.Context) error {
 	r.mu.Lock()
 	r.rotateAt = time.Time{}
 	r.mu.Unlock()
-	r.link.SetCertificate(new(id.TLS()), id.Pins()...)
+	r.client.SetCertificate(new(id.TLS()), id.Pins()...)
 	r.runner.RetrySoon() // other loops may have failed because of the old certificate
 	r.log.Info("certificate renewed", "valid_until", id.ValidUntil(), "trust_generation", id.TrustGeneration)
 	return nil
@@ -132,7 +134,7 @@ func (r *Renewer) Renew(ctx context.Context) error {
 // fails verification.
 func (r *Renewer) fetchTrust(ctx context.Context) (*state.Identity, error) {
 	id := r.node.Identity()
-	envelope, err := link.Call(ctx, r.link, api.GetTrust, api.TrustRequest{}, 0)
+	envelope, err := serverclient.Call(ctx, r.client, api.GetTrust, api.TrustRequest{}, 0)
 	if err != nil {
 		return nil, err
 	}

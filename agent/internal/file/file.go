@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 )
@@ -29,15 +29,15 @@ type Client struct {
 
 // New returns a Client that downloads uploaded files over l, the agent's connection
 // to the server.
-func New(l *link.Link) *Client {
-	return &Client{get: l.Get, path: strings.TrimSuffix(api.GetFile.Path, "{id}"), etags: map[string]string{}}
+func New(c *serverclient.Client) *Client {
+	return &Client{get: c.Get, path: strings.TrimSuffix(api.GetFile.Path, "{id}"), etags: map[string]string{}}
 }
 
 // NewPublic returns a Client for public files, such as agent binaries, which the
 // server serves without authentication. A public file's ID is its SHA-256 digest.
-func NewPublic(l *link.Link) *Client {
+func NewPublic(c *serverclient.Client) *Client {
 	return &Client{
-		get: l.GetBulk, path: strings.TrimSuffix(api.GetPublicFile.Path, "{sha256}"), etags: map[string]string{},
+		get: c.GetBulk, path: strings.TrimSuffix(api.GetPublicFile.Path, "{sha256}"), etags: map[string]string{},
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/link/linktest"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient/clienttest"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 )
@@ -20,7 +20,7 @@ import (
 // withClient calls fn in a synctest bubble with a Client served by handler.
 func withClient(t *testing.T, handler http.HandlerFunc, fn func(context.Context, *Client)) {
 	t.Helper()
-	linktest.Run(t, handler, func(t *testing.T, l *link.Link) { fn(t.Context(), New(l)) })
+	clienttest.Run(t, handler, func(t *testing.T, c *serverclient.Client) { fn(t.Context(), New(c)) })
 }
 
 // download reads a file of the given size, resuming after errors.

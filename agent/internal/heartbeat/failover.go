@@ -4,15 +4,15 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 )
 
 // failover cycles through the known server URLs while heartbeats fail.
 type failover struct {
-	node *state.Node
-	link *link.Link
-	log  *slog.Logger
+	node   *state.Node
+	client *serverclient.Client
+	log    *slog.Logger
 
 	healthy  bool // the last heartbeat succeeded
 	attempts int  // candidates tried during this outage
@@ -45,19 +45,19 @@ func (f *failover) recordFailure(err error, usedHTTP1 bool) {
 	f.attempts++
 	// After two passes through the URLs, and every tenth pass from then on, try
 	// the other HTTP version in case the network blocks this one.
-	if f.attempts%(10*len(urls)) == 2*len(urls) && link.IsNoResponse(err) {
-		f.link.ForceHTTP1(!usedHTTP1)
+	if f.attempts%(10*len(urls)) == 2*len(urls) && serverclient.IsNoResponse(err) {
+		f.client.ForceHTTP1(!usedHTTP1)
 	}
-	if next != f.link.Server() {
+	if next != f.client.Server() {
 		f.log.Warn("trying another server URL", "server", next)
-		f.link.SetServer(next)
+		f.client.SetServer(next)
 	}
 }
 
 // recordSuccess saves the URL that responded, for use after a restart.
 func (f *failover) recordSuccess() {
 	f.healthy = true
-	if server := f.link.Server(); server != f.node.Server() {
+	if server := f.client.Server(); server != f.node.Server() {
 		f.log.Info("switched to another server URL", "server", server)
 		f.node.UpdateCached(func(c *state.CachedState) { c.Server = server })
 	}

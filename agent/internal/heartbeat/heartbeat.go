@@ -11,10 +11,10 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/enroll"
 	"github.com/beckon-fleet/beckon/agent/internal/hostinfo"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/nudge"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
@@ -51,7 +51,7 @@ type Config struct {
 	Trigger *status.HeartbeatTrigger
 	Renewer *enroll.Renewer
 	Router  nudge.Router
-	Link    *link.Link
+	Client  *serverclient.Client
 	Runner  *loop.Runner
 	Jitter  *retry.Jitter
 	Clock   func() time.Time // local clock
@@ -75,7 +75,7 @@ type Sender struct {
 
 // NewSender returns a Sender.
 func NewSender(cfg Config) *Sender {
-	return &Sender{cfg: cfg, failover: failover{node: cfg.Node, link: cfg.Link, log: cfg.Log}}
+	return &Sender{cfg: cfg, failover: failover{node: cfg.Node, client: cfg.Client, log: cfg.Log}}
 }
 
 // Run sends heartbeats until ctx is done or the node is revoked.
@@ -87,7 +87,7 @@ func (s *Sender) step(ctx context.Context) (time.Duration, error) {
 	if s.cfg.Alive != nil {
 		s.cfg.Alive()
 	}
-	usedHTTP1 := s.cfg.Link.HTTP1Forced()
+	usedHTTP1 := s.cfg.Client.HTTP1Forced()
 	interval, err := s.send(ctx)
 	s.cfg.Agent.RecordAttempt(err)
 	if err != nil {
@@ -132,7 +132,7 @@ func (s *Sender) send(ctx context.Context) (time.Duration, error) {
 	sentAt := s.cfg.Clock()
 	callCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	res, err := link.Call(callCtx, s.cfg.Link, api.Heartbeat, req, 0)
+	res, err := serverclient.Call(callCtx, s.cfg.Client, api.Heartbeat, req, 0)
 	s.cfg.Agent.RecordRequest(err)
 	if errors.Is(err, api.Overloaded) && req.Hello != nil {
 		s.cfg.Trigger.RequestHello()
@@ -144,7 +144,7 @@ func (s *Sender) send(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	s.logClockOffset(s.cfg.Link.SyncClock(res.ServerTime, sentAt))
+	s.logClockOffset(s.cfg.Client.SyncClock(res.ServerTime, sentAt))
 	s.cfg.Node.ConfirmIdentity()
 	s.failover.recordSuccess()
 	return s.handleResponse(res, req.Hello != nil)
@@ -159,8 +159,8 @@ func (s *Sender) buildRequest() (api.HeartbeatRequest, error) {
 	req.Seq = s.seq
 	req.Process = hostinfo.ProcessStats()
 	req.TransportStatus = new(s.cfg.Status.Transport())
-	req.Proxy = s.cfg.Link.InterceptingProxy()
-	req.ClockSkewS = s.cfg.Link.SkewSeconds()
+	req.Proxy = s.cfg.Client.InterceptingProxy()
+	req.ClockSkewS = s.cfg.Client.SkewSeconds()
 	if s.cfg.Trigger.TakeHello() {
 		req.Hello = s.cfg.Agent.Hello()
 	}
@@ -181,7 +181,7 @@ func (s *Sender) handleResponse(res api.HeartbeatResponse, sentHello bool) (time
 	s.cfg.Router.Route(res.Cursors)
 	if res.NewSessionRequested {
 		s.cfg.Log.Error("another process is using this agent session: the machine was cloned while running")
-		s.cfg.Link.SetSession(s.cfg.Agent.NewSession().String())
+		s.cfg.Client.SetSession(s.cfg.Agent.NewSession().String())
 	}
 	if !sentHello && res.HelloRequested {
 		s.cfg.Trigger.RequestHello()

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/upstream"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -44,21 +44,21 @@ func (m *Manager) report() (report api.IngressReport, ok bool) {
 // Reporter sends the status of routes and certificates to the server.
 type Reporter struct {
 	manager  *Manager
-	link     *link.Link
+	client   *serverclient.Client
 	runner   *loop.Runner
 	throttle loop.Throttle
 }
 
 // NewReporter returns a Reporter. A Manager can have only one.
-func NewReporter(m *Manager, l *link.Link, runner *loop.Runner) *Reporter {
-	return &Reporter{manager: m, link: l, runner: runner}
+func NewReporter(m *Manager, c *serverclient.Client, runner *loop.Runner) *Reporter {
+	return &Reporter{manager: m, client: c, runner: runner}
 }
 
 // Run reports each change until ctx is done or the node is revoked.
 func (r *Reporter) Run(ctx context.Context) error {
 	return r.runner.Run(ctx, "ingress", r.manager.changed, func(ctx context.Context) (time.Duration, error) {
 		if report, ok := r.manager.report(); ok {
-			if _, err := link.Call(ctx, r.link, api.PostIngressReport, limitSize(report), 0); err != nil {
+			if _, err := serverclient.Call(ctx, r.client, api.PostIngressReport, limitSize(report), 0); err != nil {
 				return 0, err
 			}
 			if !reflect.DeepEqual(r.manager.reportedHealth.Swap(report.Health), report.Health) {
@@ -74,7 +74,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 // entries, which the server then shows as pending.
 func limitSize(r api.IngressReport) api.IngressReport {
 	fits := func() bool {
-		data, _ := json.Marshal(r) // link.Call reports an encoding error
+		data, _ := json.Marshal(r) // serverclient.Call reports an encoding error
 		return len(data) < api.MaxBody
 	}
 	if fits() {

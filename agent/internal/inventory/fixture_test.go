@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/kubewatch"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -79,16 +79,18 @@ func start(t testingT) *fixture {
 		model:     model{t: t, scope: fullScope},
 	}
 	log := slog.New(slog.DiscardHandler)
-	l := link.New(link.Config{
+	client := serverclient.New(serverclient.Config{
 		Server: "https://server", Clock: time.Now,
 		WrapTransport: func(http.RoundTripper) http.RoundTripper { return f },
 	}, nil)
-	f.syncer = NewSyncer(Config{Watcher: f, Link: l, Runner: loop.NewRunner(retry.NewJitter(1), f, log), Log: log})
+	f.syncer = NewSyncer(Config{
+		Watcher: f, Client: client, Runner: loop.NewRunner(retry.NewJitter(1), f, log), Log: log,
+	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- f.syncer.Run(ctx) }()
 	f.stop = sync.OnceValue(func() error {
-		defer l.Close()
+		defer client.Close()
 		cancel()
 		return <-done
 	})

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/kubewatch"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -141,7 +141,7 @@ func (s *session) finishUpload(ctx context.Context) error {
 // sendSnapshot sends the next request of a snapshot: begin, a chunk or commit.
 func (s *session) sendSnapshot(ctx context.Context, u *upload) error {
 	if u.snapshotID == "" {
-		res, err := link.Call(ctx, s.cfg.Link, api.BeginSnapshot, api.BeginSnapshotRequest{Scope: s.scope}, 0)
+		res, err := serverclient.Call(ctx, s.cfg.Client, api.BeginSnapshot, api.BeginSnapshotRequest{Scope: s.scope}, 0)
 		if err != nil {
 			s.upload = nil // the next attempt uses a newer view
 			return err
@@ -155,7 +155,7 @@ func (s *session) sendSnapshot(ctx context.Context, u *upload) error {
 			return err
 		}
 		chunk := api.SnapshotChunk{SnapshotID: u.snapshotID, Seq: u.chunks + 1, Resources: resources}
-		if _, err := link.Call(ctx, s.cfg.Link, api.PutSnapshotChunk, chunk, 0); err != nil {
+		if _, err := serverclient.Call(ctx, s.cfg.Client, api.PutSnapshotChunk, chunk, 0); err != nil {
 			return err
 		}
 		u.chunks, u.batches = chunk.Seq, u.batches[1:]
@@ -164,7 +164,7 @@ func (s *session) sendSnapshot(ctx context.Context, u *upload) error {
 	commit := api.CommitSnapshotRequest{
 		SnapshotID: u.snapshotID, Resources: len(u.view.Resources), Collectors: u.view.Collectors,
 	}
-	if _, err := link.Call(ctx, s.cfg.Link, api.CommitSnapshot, commit, 0); err != nil {
+	if _, err := serverclient.Call(ctx, s.cfg.Client, api.CommitSnapshot, commit, 0); err != nil {
 		return err
 	}
 	s.snapshotID, s.synced, s.upload, s.rejection = u.snapshotID, u.view, nil, nil
@@ -183,7 +183,7 @@ func (s *session) sendDelta(ctx context.Context, u *upload) error {
 		return err
 	}
 	delta := api.InventoryDelta{SnapshotID: s.snapshotID, Seq: s.seq + 1, Updated: updated, Deleted: deleted}
-	if _, err := link.Call(ctx, s.cfg.Link, api.PostInventoryDelta, delta, 0); err != nil {
+	if _, err := serverclient.Call(ctx, s.cfg.Client, api.PostInventoryDelta, delta, 0); err != nil {
 		return err
 	}
 	s.seq, u.batches = delta.Seq, u.batches[1:]
@@ -226,7 +226,7 @@ func (s *session) report(ctx context.Context, collectors []api.CollectorStatus, 
 		return false, nil
 	}
 	s.nextStatus = time.Time{} // the server may apply a request whose response is lost
-	res, err := link.Call(ctx, s.cfg.Link, api.PutInventoryStatus, status, 0)
+	res, err := serverclient.Call(ctx, s.cfg.Client, api.PutInventoryStatus, status, 0)
 	if err != nil {
 		return false, err
 	}

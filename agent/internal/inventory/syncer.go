@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/kubewatch"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -29,7 +29,7 @@ type Watcher interface {
 // Config configures a Syncer.
 type Config struct {
 	Watcher Watcher // the caller runs it
-	Link    *link.Link
+	Client  *serverclient.Client
 	Runner  *loop.Runner
 	Log     *slog.Logger
 }

@@ -1,5 +1,5 @@
 // Package kubeagent implements the agent for Kubernetes clusters. It shares the
-// join, link, heartbeat, nudge and configuration code of the agent for machines,
+// join, client, heartbeat, nudge and configuration code of the agent for machines,
 // stores its identity in a Secret and runs the inventory instead of apps. See
 // PROTOCOL.md, "Kubernetes clusters" and ADR 51.
 package kubeagent
@@ -14,9 +14,9 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent/internal/kubeapi"
 	"github.com/beckon-fleet/beckon/agent/internal/kubestate"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/netconf"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -43,7 +43,9 @@ func New(cfg Config) (*Agent, error) {
 	}
 	level := new(slog.LevelVar)
 	log := slog.New(slog.NewTextHandler(cfg.LogOutput, &slog.HandlerOptions{Level: level}))
-	options := netconf.Options{Flags: cfg.Network, Link: link.Config{Version: cfg.Version, Clock: time.Now}, Log: log}
+	options := netconf.Options{
+		Flags: cfg.Network, ClientConfig: serverclient.Config{Version: cfg.Version, Clock: time.Now}, Log: log,
+	}
 	network, err := options.Resolve(state.NetworkSettings{}, os.Getenv)
 	if err != nil {
 		return nil, err
@@ -57,7 +59,7 @@ func New(cfg Config) (*Agent, error) {
 	proxyCA, _ := os.ReadFile(cfg.Network.ProxyCA)
 	return &Agent{
 		cfg: cfg, log: log, level: level, jitter: retry.NewJitter(0), network: network, kube: kube,
-		settingsHash: hash(cfg.Server, cfg.Token, cfg.Pin, network.Link.Proxy.Describe(cfg.Server),
+		settingsHash: hash(cfg.Server, cfg.Token, cfg.Pin, network.ClientConfig.Proxy.Describe(cfg.Server),
 			cfg.Network.ProxyCA, string(proxyCA)),
 	}, nil
 }

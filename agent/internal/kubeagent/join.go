@@ -71,7 +71,7 @@ func (a *Agent) requestIdentity(ctx context.Context, key state.Key, uid string) 
 	if err != nil {
 		return nil, err
 	}
-	a.log.Info("joining", "server", target.Server, "proxy", a.network.Link.Proxy.Describe(target.Server))
+	a.log.Info("joining", "server", target.Server, "proxy", a.network.ClientConfig.Proxy.Describe(target.Server))
 	joiner := enroll.Joiner{Target: target, Network: a.network, Jitter: a.jitter.Fork("join"), Log: a.log}
 	id, err := joiner.Join(ctx, key, api.JoinRequest{
 		Kind: api.NodeKindKubernetes, Hostname: defaultName(uid), MachineID: hash(machineIDSalt, uid),

@@ -38,23 +38,24 @@ func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
 	defer stop(nil)
 
 	node := a.loadNode(store)
-	l := a.network.AgentLink(node, store.Session())
-	defer l.Close()
-	a.log.Info("connecting to the server", "name", node.Identity().Name, "server", l.Server(), "proxy", l.ProxyRoute())
-	trigger, transport := status.NewHeartbeatTrigger(), status.NewTransportTracker(l)
+	client := a.network.AgentClient(node, store.Session())
+	defer client.Close()
+	a.log.Info("connecting to the server", "name", node.Identity().Name,
+		"server", client.Server(), "proxy", client.ProxyRoute())
+	trigger, transport := status.NewHeartbeatTrigger(), status.NewTransportTracker(client)
 	runner := loop.NewRunner(a.jitter.Fork("runner"), nil, a.log)
 
-	syncer := inventory.NewSyncer(inventory.Config{Watcher: watcher, Link: l, Runner: runner, Log: a.log})
+	syncer := inventory.NewSyncer(inventory.Config{Watcher: watcher, Client: client, Runner: runner, Log: a.log})
 	scope := &scopeEnforcer{maxTier: a.cfg.Tier, inventory: syncer, log: a.log}
 	config := docsync.NewConfigSyncer(docsync.Config{
-		Interval: api.ResyncInterval, Node: node, Link: l, Runner: runner, Log: a.log,
+		Interval: api.ResyncInterval, Node: node, Client: client, Runner: runner, Log: a.log,
 	}, a.level, trigger, scope)
-	renewer := enroll.NewRenewer(node, l, runner, a.jitter.Fork("renew"), a.log)
+	renewer := enroll.NewRenewer(node, client, runner, a.jitter.Fork("renew"), a.log)
 	router := nudge.Router{Node: node, Heartbeat: trigger, Trust: renewer, Loops: configCursor{config}}
 	nudges := nudge.NewWatcher(nudge.Config{
 		Transport: cmp.Or(a.cfg.Network.Transport, nudge.Auto), PollWait: pollWait,
 		Node: node, Router: router, Status: transport, Heartbeat: trigger,
-		Link: l, Runner: runner, Jitter: a.jitter.Fork("nudge"), Log: a.log,
+		Client: client, Runner: runner, Jitter: a.jitter.Fork("nudge"), Log: a.log,
 	})
 	info := &clusterInfo{
 		kube: a.kube, heartbeat: trigger, log: a.log,
@@ -67,7 +68,7 @@ func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
 	}
 	heartbeats := heartbeat.NewSender(heartbeat.Config{
 		Agent: agent, Node: node, Status: transport, Trigger: trigger, Renewer: renewer, Router: router,
-		Link: l, Runner: runner, Jitter: a.jitter.Fork("heartbeat"), Clock: time.Now, Log: a.log,
+		Client: client, Runner: runner, Jitter: a.jitter.Fork("heartbeat"), Clock: time.Now, Log: a.log,
 	})
 	// The log is the only place that shows the approval code, so no level may hide it.
 	reminder := enroll.NewApprovalReminder(node, slog.New(slog.NewTextHandler(a.cfg.LogOutput, nil)))

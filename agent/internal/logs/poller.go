@@ -6,15 +6,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 // LeasePoller fetches the node's log leases and passes them to a Service.
 type LeasePoller struct {
 	service  *Service
-	link     *link.Link
+	client   *serverclient.Client
 	runner   *loop.Runner
 	interval time.Duration
 	wakeup   loop.Signal
@@ -24,8 +24,10 @@ type LeasePoller struct {
 }
 
 // NewLeasePoller returns a LeasePoller that fetches at least once per interval.
-func NewLeasePoller(service *Service, l *link.Link, runner *loop.Runner, interval time.Duration) *LeasePoller {
-	return &LeasePoller{service: service, link: l, runner: runner, interval: interval, wakeup: loop.NewSignal()}
+func NewLeasePoller(
+	service *Service, client *serverclient.Client, runner *loop.Runner, interval time.Duration,
+) *LeasePoller {
+	return &LeasePoller{service: service, client: client, runner: runner, interval: interval, wakeup: loop.NewSignal()}
 }
 
 // Run polls until ctx is done or the node is revoked, then stops all leases.
@@ -45,7 +47,7 @@ func (p *LeasePoller) ObserveCursor(cursor int64) {
 }
 
 func (p *LeasePoller) step(ctx context.Context) (time.Duration, error) {
-	res, err := link.Call(ctx, p.link, api.ListLogLeases, api.LogLeasesRequest{}, 0)
+	res, err := serverclient.Call(ctx, p.client, api.ListLogLeases, api.LogLeasesRequest{}, 0)
 	if errors.Is(err, api.NotFound) {
 		return p.interval, nil // the server does not support logs
 	}

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/workload"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -31,12 +31,12 @@ const (
 	noteLineTooLarge = "skipped a line that a proxy rejected with HTTP 413"
 )
 
-// LinkServer implements [Server] over a link.
-type LinkServer struct{ *link.Link }
+// RemoteServer implements [Server] with the agent's server client.
+type RemoteServer struct{ *serverclient.Client }
 
 // PostLog calls [api.PostLog].
-func (s LinkServer) PostLog(ctx context.Context, req api.PostLogRequest) error {
-	_, err := link.Call(ctx, s.Link, api.PostLog, req, 0)
+func (s RemoteServer) PostLog(ctx context.Context, req api.PostLogRequest) error {
+	_, err := serverclient.Call(ctx, s.Client, api.PostLog, req, 0)
 	return err
 }
 

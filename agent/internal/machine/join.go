@@ -104,7 +104,7 @@ func requestIdentity(
 		return nil, err
 	}
 	cfg.Log.Info("connecting to the server",
-		"server", target.Server, "proxy", network.Link.Proxy.Describe(target.Server))
+		"server", target.Server, "proxy", network.ClientConfig.Proxy.Describe(target.Server))
 	key, err := dir.JoinKey(target.Token)
 	if err != nil {
 		return nil, err

@@ -6,8 +6,8 @@ import (
 	"os"
 
 	"github.com/beckon-fleet/beckon/agent/internal/access"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/localapi"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/versions"
 	"github.com/beckon-fleet/beckon/api"
@@ -35,9 +35,9 @@ func Leave(ctx context.Context, cfg EnrollConfig, force bool) (name string, err 
 	if err != nil {
 		return "", err
 	}
-	l := network.TemporaryLink(node.Server(), id, id.Pins())
-	defer l.Close()
-	_, err = link.Call(ctx, l, api.Leave, api.LeaveRequest{Force: force}, 0)
+	client := network.TemporaryClient(node.Server(), id, id.Pins())
+	defer client.Close()
+	_, err = serverclient.Call(ctx, client, api.Leave, api.LeaveRequest{Force: force}, 0)
 	// The node is already revoked if the response to an earlier attempt was lost.
 	if err != nil && !errors.Is(err, api.NodeRevoked) {
 		return "", err

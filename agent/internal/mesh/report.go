@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -86,7 +86,7 @@ func withoutMessages(r api.MeshReport) api.MeshReport {
 // limitSize makes a report fit in a request. Even the largest mesh fits without
 // messages.
 func limitSize(r api.MeshReport) api.MeshReport {
-	if data, _ := json.Marshal(r); len(data) >= api.MaxBody { // link.Call reports an encoding error
+	if data, _ := json.Marshal(r); len(data) >= api.MaxBody { // serverclient.Call reports an encoding error
 		return withoutMessages(r)
 	}
 	return r
@@ -95,14 +95,14 @@ func limitSize(r api.MeshReport) api.MeshReport {
 // Reporter sends the node's public key and the states of its peers to the server.
 type Reporter struct {
 	manager  *Manager
-	link     *link.Link
+	client   *serverclient.Client
 	runner   *loop.Runner
 	throttle loop.Throttle
 }
 
 // NewReporter returns a Reporter. A Manager can have only one.
-func NewReporter(m *Manager, l *link.Link, runner *loop.Runner) *Reporter {
-	return &Reporter{manager: m, link: l, runner: runner}
+func NewReporter(m *Manager, client *serverclient.Client, runner *loop.Runner) *Reporter {
+	return &Reporter{manager: m, client: client, runner: runner}
 }
 
 // Run sends a report after each change and each new document, until ctx is done or
@@ -119,7 +119,7 @@ func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
 	if seq == 0 {
 		return time.Hour, nil
 	}
-	_, err := link.Call(ctx, r.link, api.PostMeshReport, limitSize(report), 0)
+	_, err := serverclient.Call(ctx, r.client, api.PostMeshReport, limitSize(report), 0)
 	if errors.Is(err, api.Conflict) {
 		m.rejectedKey.Store(&report.PublicKey)
 		m.wakeup.Notify()

@@ -1,4 +1,4 @@
-// Package netconf resolves the agent's network settings and creates links
+// Package netconf resolves the agent's network settings and creates clients
 // (clients for the server's agent API) that use them.
 package netconf
 
@@ -12,7 +12,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
@@ -25,15 +25,15 @@ const (
 
 // Options are the network settings given to this process.
 type Options struct {
-	Flags state.NetworkSettings // empty fields are unset
-	Link  link.Config           // supplies Version, Clock, Dial and WrapTransport
-	Log   *slog.Logger
+	Flags        state.NetworkSettings // empty fields are unset
+	ClientConfig serverclient.Config   // supplies Version, Clock, Dial and WrapTransport
+	Log          *slog.Logger
 }
 
 // Network is a resolved network configuration.
 type Network struct {
-	Settings state.NetworkSettings
-	Link     link.Config // Options.Link with Proxy and ProxyCAs filled in
+	Settings     state.NetworkSettings
+	ClientConfig serverclient.Config // Options.ClientConfig with Proxy and ProxyCAs filled in
 }
 
 // Resolve combines the flags, the environment and the settings saved at join
@@ -41,8 +41,8 @@ type Network struct {
 // proxy setting, and logs a warning for settings that have no effect.
 func (o Options) Resolve(saved state.NetworkSettings, getenv func(string) string) (n Network, err error) {
 	s := merge(o.Flags, saved, getenv)
-	n = Network{Settings: s, Link: o.Link}
-	if n.Link.ProxyCAs, err = loadProxyCAs(s.ProxyCA); err != nil {
+	n = Network{Settings: s, ClientConfig: o.ClientConfig}
+	if n.ClientConfig.ProxyCAs, err = loadProxyCAs(s.ProxyCA); err != nil {
 		return n, err
 	}
 	direct := s.Proxy == "" || s.Proxy == proxyNone
@@ -50,18 +50,19 @@ func (o Options) Resolve(saved state.NetworkSettings, getenv func(string) string
 	case direct && o.Flags.CredentialsFile != "":
 		err = errors.New("--proxy-credentials: no proxy is configured; set one with --proxy")
 	case s.Proxy == proxyNone:
-		n.Link.Proxy = link.Direct("disabled by " + s.ProxySource)
+		n.ClientConfig.Proxy = serverclient.Direct("disabled by " + s.ProxySource)
 	case s.Proxy != "":
-		n.Link.Proxy, err = link.NewProxyConfig(s.ProxySource, s.Proxy, s.CredentialsFile)
+		n.ClientConfig.Proxy, err = serverclient.NewProxyConfig(s.ProxySource, s.Proxy, s.CredentialsFile)
 	case firstSet(getenv, "HTTP_PROXY", "http_proxy") != "":
-		n.Link.Proxy = link.Direct("HTTP_PROXY is for http:// addresses only; set HTTPS_PROXY or --proxy")
+		n.ClientConfig.Proxy = serverclient.Direct(
+			"HTTP_PROXY is for http:// addresses only; set HTTPS_PROXY or --proxy")
 	default:
-		n.Link.Proxy = link.Direct("neither HTTPS_PROXY nor --proxy is set")
+		n.ClientConfig.Proxy = serverclient.Direct("neither HTTPS_PROXY nor --proxy is set")
 	}
 	if err != nil {
 		return n, api.Errorf(api.Invalid, "%v", err)
 	}
-	for _, err := range n.Link.Proxy.SetNoProxy(s.NoProxy) {
+	for _, err := range n.ClientConfig.Proxy.SetNoProxy(s.NoProxy) {
 		if o.Flags.NoProxy != "" {
 			return n, api.Errorf(api.Invalid, "--no-proxy: %v", err)
 		}
@@ -134,29 +135,29 @@ func (n Network) SettingsToSave() state.NetworkSettings {
 	return s
 }
 
-// AnonymousLink returns a link without a client certificate, for use before joining.
-func (n Network) AnonymousLink(server string, pins ...seal.Pin) *link.Link {
-	cfg := n.Link
+// AnonymousClient returns a client without a certificate, for use before joining.
+func (n Network) AnonymousClient(server string, pins ...seal.Pin) *serverclient.Client {
+	cfg := n.ClientConfig
 	cfg.Server = server
 	if len(pins) == 0 {
 		// Behind a TLS-intercepting proxy, only a pinned CA can authenticate the server.
 		cfg.ProxyCAs = nil
 	}
-	return link.New(cfg, nil, pins...)
+	return serverclient.New(cfg, nil, pins...)
 }
 
-// AgentLink returns the running agent's link.
-func (n Network) AgentLink(node *state.Node, session api.AgentSession) *link.Link {
-	cfg, id := n.Link, node.Identity()
+// AgentClient returns the running agent's client.
+func (n Network) AgentClient(node *state.Node, session api.AgentSession) *serverclient.Client {
+	cfg, id := n.ClientConfig, node.Identity()
 	cfg.Server, cfg.Session, cfg.Keys = node.Server(), session.String(), node
-	return link.New(cfg, new(id.TLS()), id.Pins()...)
+	return serverclient.New(cfg, new(id.TLS()), id.Pins()...)
 }
 
-// TemporaryLink returns a link that authenticates as id with a throwaway session,
+// TemporaryClient returns a client that authenticates as id with a throwaway session,
 // for commands that may run alongside the agent.
-func (n Network) TemporaryLink(server string, id *state.Identity, pins []seal.Pin) *link.Link {
+func (n Network) TemporaryClient(server string, id *state.Identity, pins []seal.Pin) *serverclient.Client {
 	session := api.AgentSession{Epoch: rand.Text(), Starts: 1, Random: rand.Text()}
-	cfg := n.Link
+	cfg := n.ClientConfig
 	cfg.Server, cfg.Session, cfg.Keys = server, session.String(), id
-	return link.New(cfg, new(id.TLS()), pins...)
+	return serverclient.New(cfg, new(id.TLS()), pins...)
 }

@@ -90,7 +90,7 @@ func TestResolve(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := n.Link.Proxy.Describe("https://cp.corp"); !strings.Contains(got, tt.want) {
+			if got := n.ClientConfig.Proxy.Describe("https://cp.corp"); !strings.Contains(got, tt.want) {
 				t.Errorf("route = %q, want %q", got, tt.want)
 			}
 			if got := log.String(); !strings.Contains(got, tt.wantLog) || tt.wantLog == "" && got != "" {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 )
@@ -24,7 +24,7 @@ func (w *Watcher) poll(ctx context.Context, reason string) error {
 		// Vary the wait so that polls that start together drift apart.
 		wait := w.cfg.PollWait - w.cfg.Jitter.UpTo(w.cfg.PollWait/4)
 		req := api.CursorsRequest{WaitS: int(wait.Seconds()), IfNoneMatch: etag}
-		res, err := link.Call(ctx, w.cfg.Link, api.GetCursors, req, w.cfg.PollWait)
+		res, err := serverclient.Call(ctx, w.cfg.Client, api.GetCursors, req, w.cfg.PollWait)
 		delay := minPollGap
 		switch {
 		case errors.Is(err, client.ErrNotModified):

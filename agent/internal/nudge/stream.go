@@ -30,10 +30,10 @@ func (w *Watcher) listen(ctx context.Context) (worked bool, err error) {
 	var handshake *time.Timer // stays nil if the server sends no handshake
 	established := func() {
 		worked, w.pollReason = true, ""
-		w.cfg.Link.ForceHTTP1(http1)
+		w.cfg.Client.ForceHTTP1(http1)
 		w.setTransport(Stream, w.http1Reason)
 	}
-	_, err = w.cfg.Link.Listen(ctx, http1, func(event string, data []byte) {
+	_, err = w.cfg.Client.Listen(ctx, http1, func(event string, data []byte) {
 		switch event {
 		case api.StreamOpening:
 			handshake = time.AfterFunc(HandshakeTimeout, func() { cancel(errBuffered) })

@@ -11,9 +11,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
@@ -61,7 +61,7 @@ type Config struct {
 	Router    Router
 	Status    *status.TransportTracker
 	Heartbeat *status.HeartbeatTrigger
-	Link      *link.Link
+	Client    *serverclient.Client
 	Runner    *loop.Runner
 	Jitter    *retry.Jitter
 	Log       *slog.Logger
@@ -88,7 +88,7 @@ func NewWatcher(cfg Config) *Watcher {
 	if w.pollReason != "" && cfg.Transport == Auto {
 		w.nextStreamAt = time.Now().Add(outageRetryDelay) // the network may have changed
 	}
-	cfg.Link.ForceHTTP1(w.http1Reason != "")
+	cfg.Client.ForceHTTP1(w.http1Reason != "")
 	cfg.Status.SetTransport(Interval, "just started")
 	return w
 }
@@ -123,17 +123,17 @@ func (w *Watcher) stream(ctx context.Context) (time.Duration, error) {
 	} else {
 		w.shortStreams = 0
 	}
-	suspectHTTP2 := w.shortStreams == maxShortStreams-1 || !w.streamWorked && link.IsNoResponse(err)
+	suspectHTTP2 := w.shortStreams == maxShortStreams-1 || !w.streamWorked && serverclient.IsNoResponse(err)
 
 	switch {
 	case ctx.Err() != nil:
 		return 0, nil
-	case errors.Is(err, link.ErrReconfigured):
+	case errors.Is(err, serverclient.ErrReconfigured):
 		w.http1Reason = "" // an opportunity to try HTTP/2 again
 		return 0, nil
 	case errors.Is(err, errReconnect) && !short: // an early reconnect event may be forged or replayed
-		if w.cfg.Link.ViaProxy() {
-			w.cfg.Link.Reconnect() // proxies may also limit the age of a connection
+		if w.cfg.Client.ViaProxy() {
+			w.cfg.Client.Reconnect() // proxies may also limit the age of a connection
 		}
 		return 0, nil
 	case w.http1Reason == "" && suspectHTTP2:

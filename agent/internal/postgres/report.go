@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -16,15 +16,15 @@ import (
 // the server. A node without databases or backups sends nothing.
 type Reporter struct {
 	manager  *Manager
-	link     *link.Link
+	client   *serverclient.Client
 	runner   *loop.Runner
 	throttle loop.Throttle
 	sentLogs map[string]time.Time // time of the last line sent, by database ID
 }
 
 // NewReporter returns a Reporter. A Manager can have only one.
-func NewReporter(m *Manager, l *link.Link, runner *loop.Runner) *Reporter {
-	return &Reporter{manager: m, link: l, runner: runner, sentLogs: map[string]time.Time{}}
+func NewReporter(m *Manager, client *serverclient.Client, runner *loop.Runner) *Reporter {
+	return &Reporter{manager: m, client: client, runner: runner, sentLogs: map[string]time.Time{}}
 }
 
 // Run reports periodically and after changes, until ctx is done or the node is
@@ -77,7 +77,7 @@ func (r *Reporter) reportAll(ctx context.Context) error {
 
 func (r *Reporter) send(ctx context.Context, report api.DatabaseReport) error {
 	for _, part := range split(report, api.TransferChunkBytes) {
-		_, err := link.Call(ctx, r.link, api.PostDatabaseReport, part, 0)
+		_, err := serverclient.Call(ctx, r.client, api.PostDatabaseReport, part, 0)
 		if errors.Is(err, api.NotOwner) {
 			r.manager.cfg.Log.Warn("the server rejected a database report", "err", err)
 			return nil
@@ -126,7 +126,7 @@ func split(r api.DatabaseReport, maxBytes int) []api.DatabaseReport {
 	if len(r.Databases)+len(r.Backups)+len(r.Logs) == 0 {
 		return nil
 	}
-	data, _ := json.Marshal(r) // link.Call reports an encoding error
+	data, _ := json.Marshal(r) // serverclient.Call reports an encoding error
 	if len(data) < maxBytes && len(r.Backups) <= api.MaxReportedBackups {
 		return []api.DatabaseReport{r}
 	}

@@ -1,8 +1,8 @@
 // Package registry lets the node's container engine pull from and push to the
 // built-in registry. For the duration of one operation, it serves a minimal OCI
 // distribution endpoint on a loopback port and forwards to the server over the
-// agent's link, so the engine needs no network route, proxy or certificate of its
-// own. See PROTOCOL.md, "Registry".
+// agent's connection, so the engine needs no network route, proxy or certificate
+// of its own. See PROTOCOL.md, "Registry".
 package registry
 
 import (

@@ -5,7 +5,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 )
@@ -20,28 +20,32 @@ type Server interface {
 	PutBuildManifest(context.Context, api.PutBuildManifestRequest) (api.ManifestDigest, error)
 }
 
-// LinkServer implements [Server] over the agent's link.
-type LinkServer struct{ Link *link.Link }
+// RemoteServer implements [Server] with the agent's server client.
+type RemoteServer struct{ Client *serverclient.Client }
 
 // Get implements [Server].
-func (s LinkServer) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
-	s.Link.ThrottleChunk(ctx)
-	return s.Link.GetBulk(ctx, path, header)
+func (s RemoteServer) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
+	s.Client.ThrottleChunk(ctx)
+	return s.Client.GetBulk(ctx, path, header)
 }
 
 // GetBuildBlob implements [Server].
-func (s LinkServer) GetBuildBlob(ctx context.Context, req api.BuildBlobRequest) (api.Transfer, error) {
-	return link.Call(ctx, s.Link, api.GetBuildBlob, req, 0)
+func (s RemoteServer) GetBuildBlob(ctx context.Context, req api.BuildBlobRequest) (api.Transfer, error) {
+	return serverclient.Call(ctx, s.Client, api.GetBuildBlob, req, 0)
 }
 
 // PutBuildBlob implements [Server].
-func (s LinkServer) PutBuildBlob(ctx context.Context, req api.PutBuildBlobRequest, chunk []byte) (api.Transfer, error) {
-	s.Link.ThrottleChunk(ctx)
+func (s RemoteServer) PutBuildBlob(
+	ctx context.Context, req api.PutBuildBlobRequest, chunk []byte,
+) (api.Transfer, error) {
+	s.Client.ThrottleChunk(ctx)
 	// The transport may still be reading the body after it returns.
-	return link.Put[api.Transfer](ctx, s.Link, api.PutBuildBlob, req, bytes.Clone(chunk))
+	return serverclient.Put[api.Transfer](ctx, s.Client, api.PutBuildBlob, req, bytes.Clone(chunk))
 }
 
 // PutBuildManifest implements [Server].
-func (s LinkServer) PutBuildManifest(ctx context.Context, req api.PutBuildManifestRequest) (api.ManifestDigest, error) {
-	return link.Call(ctx, s.Link, api.PutBuildManifest, req, 0)
+func (s RemoteServer) PutBuildManifest(
+	ctx context.Context, req api.PutBuildManifestRequest,
+) (api.ManifestDigest, error) {
+	return serverclient.Call(ctx, s.Client, api.PutBuildManifest, req, 0)
 }

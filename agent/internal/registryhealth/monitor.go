@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/docker"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -33,7 +33,7 @@ type Config struct {
 	Engine  *docker.Driver
 	Status  *status.Tracker
 	Trigger *status.HeartbeatTrigger
-	Link    *link.Link
+	Client  *serverclient.Client
 	Jitter  *retry.Jitter
 	Log     *slog.Logger
 }
@@ -42,7 +42,7 @@ type Config struct {
 //
 // It checks only right after a successful heartbeat, and a failed heartbeat
 // discards earlier failures. So it sends nothing during an outage of the whole
-// server or link, and the node is not degraded when it reconnects.
+// server or network, and the node is not degraded when it reconnects.
 type Monitor struct {
 	cfg    Config
 	wakeup loop.Signal
@@ -111,7 +111,7 @@ func (m *Monitor) check(ctx context.Context) {
 	if !due {
 		return
 	}
-	_, err := link.Call(ctx, m.cfg.Link, api.GetRegistry, api.RegistryRequest{}, 0)
+	_, err := serverclient.Call(ctx, m.cfg.Client, api.GetRegistry, api.RegistryRequest{}, 0)
 	if ctx.Err() == nil {
 		m.record(err, failedHeartbeats)
 	}

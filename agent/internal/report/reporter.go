@@ -12,9 +12,9 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/app"
 	"github.com/beckon-fleet/beckon/agent/internal/dispatch"
 	"github.com/beckon-fleet/beckon/agent/internal/journal"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/status"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/internal/fault"
@@ -37,7 +37,7 @@ type Config struct {
 	Events     *Events
 	Status     *status.Tracker
 	Heartbeat  *status.HeartbeatTrigger
-	Link       *link.Link
+	Client     *serverclient.Client
 	Runner     *loop.Runner
 	Log        *slog.Logger
 }
@@ -133,7 +133,7 @@ func (r *Reporter) send(ctx context.Context, report api.Report) (sendErr error) 
 	var blocked []api.Report
 	for rejections := 0; len(pending) > 0 && rejections < maxRejections; {
 		part := pending[0]
-		_, err := link.Call(ctx, r.cfg.Link, api.PostReport, part, 0)
+		_, err := serverclient.Call(ctx, r.cfg.Client, api.PostReport, part, 0)
 		if err != nil && !retry.IsRejected(err) && !retry.IsTooLarge(err) {
 			sendErr = err
 			break

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
@@ -42,13 +42,13 @@ func (p *limitingProxy) RoundTrip(r *http.Request) (*http.Response, error) {
 // does not block the other items, and is delivered when the limit is raised.
 func TestSendSplitsOn413(t *testing.T) {
 	proxy := &limitingProxy{limit: 1000}
-	l := link.New(link.Config{
+	client := serverclient.New(serverclient.Config{
 		Server: "https://server", Clock: time.Now,
 		WrapTransport: func(http.RoundTripper) http.RoundTripper { return proxy },
 	}, nil)
-	defer l.Close()
+	defer client.Close()
 	events := NewEvents(time.Now)
-	r := NewReporter(Config{Events: events, Link: l})
+	r := NewReporter(Config{Events: events, Client: client})
 	events.Record("first", strings.Repeat("x", 600))
 	events.Record("oversized", strings.Repeat("x", 2000))
 	events.Record("second", strings.Repeat("x", 600))

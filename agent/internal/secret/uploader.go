@@ -4,24 +4,24 @@ import (
 	"context"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
 	"github.com/beckon-fleet/beckon/agent/internal/loop"
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 // Uploader sends the recorded secret reads to the server.
 type Uploader struct {
 	service  *Service
-	link     *link.Link
+	client   *serverclient.Client
 	runner   *loop.Runner
 	interval time.Duration
 	throttle loop.Throttle // any local user can trigger an upload
 }
 
 // NewUploader returns an Uploader that runs after each read and at least once per interval.
-func NewUploader(service *Service, l *link.Link, runner *loop.Runner, interval time.Duration) *Uploader {
-	return &Uploader{service: service, link: l, runner: runner, interval: interval}
+func NewUploader(service *Service, client *serverclient.Client, runner *loop.Runner, interval time.Duration) *Uploader {
+	return &Uploader{service: service, client: client, runner: runner, interval: interval}
 }
 
 // Run uploads until ctx is done or the node is revoked.
@@ -31,7 +31,7 @@ func (u *Uploader) Run(ctx context.Context) error {
 
 func (u *Uploader) step(ctx context.Context) (time.Duration, error) {
 	send := func(reads []api.SecretRead) error {
-		_, err := link.Call(ctx, u.link, api.PostSecretReads, api.SecretReadsRequest{Reads: reads}, 0)
+		_, err := serverclient.Call(ctx, u.client, api.PostSecretReads, api.SecretReadsRequest{Reads: reads}, 0)
 		return err
 	}
 	err := u.service.Flush(func(reads []api.SecretRead) error {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/agent/internal/state"
 	"github.com/beckon-fleet/beckon/api"
 )
@@ -22,9 +22,9 @@ const rewriteInterval = time.Minute
 type Tracker struct {
 	*TransportTracker
 
-	dir  *state.Dir
-	link *link.Link
-	log  *slog.Logger
+	dir    *state.Dir
+	client *serverclient.Client
+	log    *slog.Logger
 
 	mu        sync.Mutex
 	runtimes  Runtimes
@@ -45,9 +45,9 @@ type Runtimes struct {
 }
 
 // NewTracker returns a Tracker that writes its status file to dir.
-func NewTracker(dir *state.Dir, l *link.Link, log *slog.Logger) *Tracker {
+func NewTracker(dir *state.Dir, client *serverclient.Client, log *slog.Logger) *Tracker {
 	return &Tracker{
-		TransportTracker: NewTransportTracker(l), dir: dir, link: l, log: log,
+		TransportTracker: NewTransportTracker(client), dir: dir, client: client, log: log,
 		isolation: Isolation{Error: "the isolation self-check has not finished yet"},
 	}
 }
@@ -126,13 +126,13 @@ func (t *Tracker) writeStatus(failure error) {
 		PID:              os.Getpid(),
 		Version:          t.version,
 		UpgradesDisabled: t.upgradesDisabled,
-		LastHeartbeatAt:  new(t.link.Now().UTC()),
+		LastHeartbeatAt:  new(t.client.Now().UTC()),
 		Transport:        transport.Transport,
 		TransportReason:  transport.Reason,
 		TransportSince:   transport.Since,
-		ClockSkewS:       t.link.SkewSeconds(),
-		ProxyRoute:       t.link.ProxyRoute(),
-		Proxy:            t.link.InterceptingProxy(),
+		ClockSkewS:       t.client.SkewSeconds(),
+		ProxyRoute:       t.client.ProxyRoute(),
+		Proxy:            t.client.InterceptingProxy(),
 		Runtimes:         t.Runtimes().Health,
 		Isolation:        new(t.Isolation()),
 		Mesh:             t.Mesh(),

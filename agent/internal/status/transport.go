@@ -3,21 +3,23 @@ package status
 import (
 	"sync"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
 // TransportTracker holds the state of the nudge transport. It is safe for
 // concurrent use.
 type TransportTracker struct {
-	link *link.Link
+	client *serverclient.Client
 
 	mu        sync.Mutex
 	transport api.TransportStatus
 }
 
 // NewTransportTracker returns a TransportTracker that takes the time from l.
-func NewTransportTracker(l *link.Link) *TransportTracker { return &TransportTracker{link: l} }
+func NewTransportTracker(client *serverclient.Client) *TransportTracker {
+	return &TransportTracker{client: client}
+}
 
 // Transport returns how the agent is currently notified of new work.
 func (t *TransportTracker) Transport() api.TransportStatus {
@@ -28,7 +30,7 @@ func (t *TransportTracker) Transport() api.TransportStatus {
 
 // SetTransport records the notification transport and why a better one is not in use.
 func (t *TransportTracker) SetTransport(transport, reason string) {
-	now := t.link.Now().UTC()
+	now := t.client.Now().UTC()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.transport.Transport != transport {

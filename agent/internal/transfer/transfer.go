@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/disk"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/agechunk"
@@ -23,10 +23,10 @@ import (
 // retryFor is how long a transfer may make no progress before its command fails.
 const retryFor = 10 * time.Minute
 
-// Client transfers files over a link. It is safe for concurrent use.
+// Client transfers files to and from the server. It is safe for concurrent use.
 type Client struct {
-	dir  string
-	link *link.Link
+	dir    string
+	client *serverclient.Client
 
 	mu     sync.Mutex
 	active map[string]chan struct{} // by transfer ID; closed when the download ends
@@ -34,8 +34,8 @@ type Client struct {
 
 // New returns a Client that spools downloads in dir, which is created on first
 // use. It deletes partial downloads that are too old to be resumed.
-func New(dir string, l *link.Link) *Client {
-	c := &Client{dir: dir, link: l, active: map[string]chan struct{}{}}
+func New(dir string, serverClient *serverclient.Client) *Client {
+	c := &Client{dir: dir, client: serverClient, active: map[string]chan struct{}{}}
 	c.prune()
 	return c
 }
@@ -67,7 +67,7 @@ type upload struct {
 }
 
 func (u upload) Status(ctx context.Context) (api.Transfer, error) {
-	return link.Call(ctx, u.link, api.GetUpload, api.TransferRequest{ID: u.to.TransferID}, 0)
+	return serverclient.Call(ctx, u.client, api.GetUpload, api.TransferRequest{ID: u.to.TransferID}, 0)
 }
 
 func (u upload) Put(ctx context.Context, offset int64, chunk []byte, last bool) (api.Transfer, error) {
@@ -75,9 +75,9 @@ func (u upload) Put(ctx context.Context, offset int64, chunk []byte, last bool) 
 	if err != nil {
 		return api.Transfer{}, err
 	}
-	u.link.ThrottleChunk(ctx)
+	u.client.ThrottleChunk(ctx)
 	params := api.PutTransferRequest{ID: u.to.TransferID, Offset: offset, Complete: last}
-	return link.Put[api.Transfer](ctx, u.link, api.PutUploadChunk, params, ciphertext)
+	return serverclient.Put[api.Transfer](ctx, u.client, api.PutUploadChunk, params, ciphertext)
 }
 
 // Download returns the decrypted content of a file, after spooling all of its
@@ -135,8 +135,8 @@ func (c *Client) spool(ctx context.Context, d api.Download, f *os.File) error {
 type download struct{ *Client }
 
 func (d download) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
-	d.link.ThrottleChunk(ctx)
-	return d.link.Get(ctx, path, header)
+	d.client.ThrottleChunk(ctx)
+	return d.client.Get(ctx, path, header)
 }
 
 // lock serializes downloads of the same transfer, such as a restore and a

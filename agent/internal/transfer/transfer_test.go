@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
-	"github.com/beckon-fleet/beckon/agent/internal/link/linktest"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient/clienttest"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/internal/agechunk"
@@ -80,20 +80,20 @@ func TestDownloadResumesAfterRestart(t *testing.T) {
 	file, d := encrypt(t, key, content)
 	var stop context.CancelFunc
 	var ranges []string
-	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
+	clienttest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		if ranges = append(ranges, r.Header.Get("Range")); len(ranges) == 2 {
 			stop()
 			return
 		}
 		serve(w, r, d, file)
-	}, func(t *testing.T, l *link.Link) {
+	}, func(t *testing.T, c *serverclient.Client) {
 		var ctx context.Context
 		ctx, stop = context.WithCancel(t.Context())
 		defer stop()
-		if _, err := New(dir, l).Download(ctx, d, key.String()); !errors.Is(err, context.Canceled) {
+		if _, err := New(dir, c).Download(ctx, d, key.String()); !errors.Is(err, context.Canceled) {
 			t.Fatalf("Download() = %v, want it canceled", err)
 		}
-		wantContent(t, New(dir, l), d, key)
+		wantContent(t, New(dir, c), d, key)
 	})
 	want := []string{"bytes=0-917911", "bytes=917912-1835823", "bytes=917912-1835823", "bytes=1835824-1836031"}
 	if !slices.Equal(ranges, want) {
@@ -105,11 +105,11 @@ func TestDownloadResumesAfterRestart(t *testing.T) {
 func TestConcurrentDownloadsOfOneTransfer(t *testing.T) {
 	key, dir := newKey(t), t.TempDir()
 	file, d := encrypt(t, key, content)
-	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
+	clienttest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(time.Second)
 		serve(w, r, d, file)
-	}, func(t *testing.T, l *link.Link) {
-		c := New(dir, l)
+	}, func(t *testing.T, serverClient *serverclient.Client) {
+		c := New(dir, serverClient)
 		var wg sync.WaitGroup
 		for range 3 {
 			wg.Go(func() { wantContent(t, c, d, key) })
@@ -124,10 +124,10 @@ func TestDownloadRejectsSubstitutedContent(t *testing.T) {
 	key, dir := newKey(t), t.TempDir()
 	_, d := encrypt(t, key, content)
 	forged, _ := encrypt(t, key, bytes.ToUpper(content))
-	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
+	clienttest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		serve(w, r, d, forged)
-	}, func(t *testing.T, l *link.Link) {
-		if _, err := New(dir, l).Download(t.Context(), d, key.String()); !errors.Is(err, client.ErrDigestMismatch) {
+	}, func(t *testing.T, c *serverclient.Client) {
+		if _, err := New(dir, c).Download(t.Context(), d, key.String()); !errors.Is(err, client.ErrDigestMismatch) {
 			t.Errorf("Download() = %v, want a digest mismatch", err)
 		}
 	})
@@ -138,7 +138,7 @@ func TestUploadIsEncryptedAndResumes(t *testing.T) {
 	key := newKey(t)
 	stored, complete := slices.Clone(content[:api.TransferChunkBytes]), false // from an earlier process
 	var queries []string
-	linktest.Run(t, func(w http.ResponseWriter, r *http.Request) {
+	clienttest.Run(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			body, _ := io.ReadAll(r.Body)
 			chunk, err := key.Decrypt(body)
@@ -153,9 +153,9 @@ func TestUploadIsEncryptedAndResumes(t *testing.T) {
 		json.NewEncoder(w).Encode(api.Transfer{
 			SizeBytes: int64(len(stored)), Complete: complete, SHA256: digestOf(stored),
 		})
-	}, func(t *testing.T, l *link.Link) {
+	}, func(t *testing.T, c *serverclient.Client) {
 		u := api.Upload{TransferID: "xfer_1", Recipient: key.Recipient().String()}
-		if err := New(t.TempDir(), l).Upload(t.Context(), u, bytes.NewReader(content)); err != nil {
+		if err := New(t.TempDir(), c).Upload(t.Context(), u, bytes.NewReader(content)); err != nil {
 			t.Errorf("Upload() = %v", err)
 		}
 	})

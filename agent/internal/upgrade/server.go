@@ -4,19 +4,21 @@ import (
 	"context"
 
 	"github.com/beckon-fleet/beckon/agent/internal/file"
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 )
 
-type linkServer struct {
+type remoteServer struct {
 	*file.Client
-	link *link.Link
+	client *serverclient.Client
 }
 
 // NewServer returns a [Server] that makes its requests over l.
-func NewServer(l *link.Link) Server { return linkServer{file.NewPublic(l), l} }
+func NewServer(client *serverclient.Client) Server {
+	return remoteServer{file.NewPublic(client), client}
+}
 
-func (s linkServer) Report(ctx context.Context, r api.UpgradeReport) error {
-	_, err := link.Call(ctx, s.link, api.PostUpgradeReport, r, 0)
+func (s remoteServer) Report(ctx context.Context, r api.UpgradeReport) error {
+	_, err := serverclient.Call(ctx, s.client, api.PostUpgradeReport, r, 0)
 	return err
 }

@@ -50,13 +50,13 @@ func Bundle(t testing.TB, binDir, v string) string {
 // which the server rejects with 426.
 func Outdated(t testing.TB, v string) string {
 	t.Helper()
-	const file, current = "agent/internal/link/link.go", "strconv.Itoa(api.Protocol)"
+	const file, current = "agent/internal/serverclient/client.go", "strconv.Itoa(api.Protocol)"
 	source := repofile.Read(t, file)
 	if !strings.Contains(source, current) {
 		t.Fatalf("%s does not contain %s", file, current)
 	}
 	dir := t.TempDir()
-	patched, overlay := filepath.Join(dir, "link.go"), filepath.Join(dir, "overlay.json")
+	patched, overlay := filepath.Join(dir, "client.go"), filepath.Join(dir, "overlay.json")
 	must(t, os.WriteFile(patched, []byte(strings.ReplaceAll(source, current, "strconv.Itoa(0)")), 0o600))
 	must(t, os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {%q: %q}}`, file, patched), 0o600))
 	return write(t, compile(t, agentPackage, "-overlay="+overlay, "-ldflags=-s -w "+version.LinkerFlag(v)))

@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"context"
@@ -20,45 +20,45 @@ func isCertTimeError(err error) bool {
 // to validate its certificate. The connection need not be trusted: the CA pin
 // authenticates the response and a nonce proves that it is fresh. See
 // PROTOCOL.md, "Trust document".
-func (l *Link) fetchServerTime(ctx context.Context) error {
-	probe, err := l.Probe(ctx)
+func (c *Client) fetchServerTime(ctx context.Context) error {
+	probe, err := c.Probe(ctx)
 	if err != nil {
 		return fmt.Errorf("fetch server time: %w", err)
 	}
 	if probe.ServerTime.IsZero() {
 		return errors.New("fetch server time: response could not be authenticated")
 	}
-	l.SyncClock(probe.ServerTime, probe.SentAt)
+	c.SyncClock(probe.ServerTime, probe.SentAt)
 	return nil
 }
 
 // SyncClock updates the clock offset from the server time in an authenticated
 // response. sent is the local time at which the request was sent. It returns
 // how far the local clock is behind the server's.
-func (l *Link) SyncClock(server, sent time.Time) time.Duration {
-	now := l.cfg.Clock()
+func (c *Client) SyncClock(server, sent time.Time) time.Duration {
+	now := c.cfg.Clock()
 	middle := sent.Add(now.Sub(sent) / 2)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.offset, l.offsetKnown = server.Sub(middle), true
-	return l.offset
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.offset, c.offsetKnown = server.Sub(middle), true
+	return c.offset
 }
 
 // SkewSeconds returns the number of seconds that the local clock is ahead of the
 // server's, or nil if that is not yet known.
-func (l *Link) SkewSeconds() *int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.offsetKnown {
+func (c *Client) SkewSeconds() *int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.offsetKnown {
 		return nil
 	}
-	return new(int64((-l.offset).Round(time.Second) / time.Second))
+	return new(int64((-c.offset).Round(time.Second) / time.Second))
 }
 
 // Now returns the best estimate of the server's time. The result has no
 // monotonic reading, so it reflects suspends and clock adjustments.
-func (l *Link) Now() time.Time {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.cfg.Clock().Add(l.offset).Round(0)
+func (c *Client) Now() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cfg.Clock().Add(c.offset).Round(0)
 }

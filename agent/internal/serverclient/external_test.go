@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"errors"
@@ -61,7 +61,7 @@ func TestExternalClientChecksRedirects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := (&Link{cfg: Config{Proxy: cfg}}).ExternalClient()
+	client := (&Client{cfg: Config{Proxy: cfg}}).ExternalClient()
 	redirectTo := func(target string) (*http.Response, error) {
 		return client.Get("http://203.0.113.1/?to=" + url.QueryEscape(target))
 	}

@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"cmp"
@@ -25,8 +25,8 @@ var metadataAddresses = []string{"fd00:ec2::254", "100.100.100.200", "168.63.129
 // ExternalClient returns a client for untrusted URLs. It uses the agent's proxy
 // settings and never presents the node's certificate. Requests and redirects to
 // forbidden addresses fail with [ErrForbiddenAddress].
-func (l *Link) ExternalClient() *http.Client {
-	return &http.Client{Transport: externalTransport{l.cfg.Proxy, l.cfg.ProxyCAs}}
+func (c *Client) ExternalClient() *http.Client {
+	return &http.Client{Transport: externalTransport{c.cfg.Proxy, c.cfg.ProxyCAs}}
 }
 
 type externalTransport struct {

@@ -1,5 +1,5 @@
-// Package linktest connects a link to a fake server.
-package linktest
+// Package clienttest connects a client to a fake server.
+package clienttest
 
 import (
 	"net/http"
@@ -7,14 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/beckon-fleet/beckon/agent/internal/link"
+	"github.com/beckon-fleet/beckon/agent/internal/serverclient"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
-// Run calls test in a synctest bubble with a link that handler serves over an
+// Run calls test in a synctest bubble with a client that handler serves over an
 // in-memory network.
-func Run(t *testing.T, handler http.HandlerFunc, test func(*testing.T, *link.Link)) {
+func Run(t *testing.T, handler http.HandlerFunc, test func(*testing.T, *serverclient.Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -24,8 +24,10 @@ func Run(t *testing.T, handler http.HandlerFunc, test func(*testing.T, *link.Lin
 		})}
 		go func() { _ = s.Serve(n) }() // returns after Close
 		defer s.Close()
-		l := link.New(link.Config{Server: "http://server", Version: "1", Clock: time.Now, Dial: n.Dial}, nil)
-		defer l.Close()
-		test(t, l)
+		client := serverclient.New(serverclient.Config{
+			Server: "http://server", Version: "1", Clock: time.Now, Dial: n.Dial,
+		}, nil)
+		defer client.Close()
+		test(t, client)
 	})
 }

@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"context"
@@ -36,15 +36,15 @@ func TestEveryAttemptHasNewSignature(t *testing.T) {
 			proxy.EnableHTTP2 = protocol == "HTTP/2"
 			proxy.StartTLS()
 			defer proxy.Close()
-			l := newSignedLink(proxy)
-			defer l.Close()
+			c := newSignedClient(proxy)
+			defer c.Close()
 
 			// Leave an idle connection for the next request to reuse.
-			_, err := Call(t.Context(), l, api.GetTrust, api.TrustRequest{}, 0)
+			_, err := Call(t.Context(), c, api.GetTrust, api.TrustRequest{}, 0)
 			if _, ok := errors.AsType[*client.IntermediaryError](err); !ok {
 				t.Fatalf("unsigned response: Call() = %v, want an IntermediaryError", err)
 			}
-			_, err = Call(t.Context(), l, api.GetCursors, api.CursorsRequest{}, 0)
+			_, err = Call(t.Context(), c, api.GetCursors, api.CursorsRequest{}, 0)
 			if !errors.Is(err, errConnectionCut) {
 				t.Errorf("Call() = %v, want %v", err, errConnectionCut)
 			}
@@ -73,8 +73,8 @@ type noKeys struct{}
 
 func (noKeys) SigningKeys() seal.Keys { return nil }
 
-// newSignedLink returns a link that treats proxy as a trusted TLS-intercepting proxy.
-func newSignedLink(proxy *httptest.Server) *Link {
+// newSignedClient returns a client that treats proxy as a trusted TLS-intercepting proxy.
+func newSignedClient(proxy *httptest.Server) *Client {
 	roots := x509.NewCertPool()
 	roots.AddCert(proxy.Certificate())
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))

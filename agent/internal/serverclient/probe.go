@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"context"
@@ -23,18 +23,18 @@ type ProbeResult struct {
 
 // Probe requests the trust document (the server's signed list of CAs and keys)
 // without verifying the peer's TLS certificate.
-func (l *Link) Probe(ctx context.Context) (result ProbeResult, err error) {
-	l.mu.Lock()
-	conns, pins, server := l.conns, l.pins, l.cfg.Server
-	l.mu.Unlock()
+func (c *Client) Probe(ctx context.Context) (result ProbeResult, err error) {
+	c.mu.Lock()
+	conns, pins, server := c.conns, c.pins, c.cfg.Server
+	c.mu.Unlock()
 	config := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}
-	transport := l.cfg.transport(conns, config, l.http1.Load())
+	transport := c.cfg.transport(conns, config, c.http1.Load())
 	defer transport.CloseIdleConnections()
-	rt := responseRecorder{l.wrap(transport), &result}
+	rt := responseRecorder{c.wrap(transport), &result}
 	nonce := rand.Text()
-	result.SentAt = l.cfg.Clock()
-	c := client.New(server, rt, l.cfg.header())
-	envelope, err := client.Call(ctx, c, api.GetTrust, api.TrustRequest{Nonce: nonce})
+	result.SentAt = c.cfg.Clock()
+	apiClient := client.New(server, rt, c.cfg.header())
+	envelope, err := client.Call(ctx, apiClient, api.GetTrust, api.TrustRequest{Nonce: nonce})
 	if err != nil {
 		return result, err
 	}
@@ -60,11 +60,11 @@ func (rec responseRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // ProbeStream opens a diagnostic event stream that starts after delay and lasts
 // for duration. See PROTOCOL.md, "Network diagnostics".
-func (l *Link) ProbeStream(
+func (c *Client) ProbeStream(
 	ctx context.Context, http1 bool, delay, duration time.Duration, onEvent func(event string, data []byte),
 ) error {
 	target := fmt.Sprintf("%s?delay_s=%d&duration_s=%d", api.ProbeStream.Path,
 		int(delay.Seconds()), int(duration.Seconds()))
-	_, err := l.listen(ctx, http1, target, delay+openTimeout, onEvent)
+	_, err := c.listen(ctx, http1, target, delay+openTimeout, onEvent)
 	return err
 }

@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"crypto/tls"
@@ -16,7 +16,7 @@ import (
 // server's certificate, and signed requests and responses if it presents the
 // proxy's. See PROTOCOL.md, "Signed mode".
 type modeSelector struct {
-	link   *Link
+	client *Client
 	direct http.RoundTripper // accepts only the server's certificate
 	signed http.RoundTripper // accepts only the proxy's certificate
 }
@@ -25,7 +25,7 @@ type modeSelector struct {
 // certificate, the network has changed and it tries the other mode.
 func (s *modeSelector) RoundTrip(r *http.Request) (*http.Response, error) {
 	first, second := s.direct, s.signed
-	if s.link.InterceptingProxy() != nil {
+	if s.client.InterceptingProxy() != nil {
 		first, second = second, first
 	}
 	retryReq := r.Clone(r.Context())
@@ -59,17 +59,17 @@ func isUntrustedCert(err error) bool {
 
 // InterceptingProxy returns the proxy that intercepted TLS for the most recent
 // response, or nil if there was none.
-func (l *Link) InterceptingProxy() *api.Proxy {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.proxy
+func (c *Client) InterceptingProxy() *api.Proxy {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.proxy
 }
 
 // peerRecorder records whether responses arrive directly or through a
 // TLS-intercepting proxy.
 type peerRecorder struct {
 	http.RoundTripper
-	link        *Link
+	client      *Client
 	intercepted bool
 }
 
@@ -86,8 +86,8 @@ func (p peerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 			SHA256: string(seal.PinOf(leaf)),
 		}
 	}
-	p.link.mu.Lock()
-	defer p.link.mu.Unlock()
-	p.link.proxy = proxy
+	p.client.mu.Lock()
+	defer p.client.mu.Unlock()
+	p.client.proxy = proxy
 	return resp, nil
 }

@@ -1,8 +1,8 @@
-// Package link is the agent's HTTP client for the server. It handles CA pinning,
-// forward proxies, request signing for TLS-intercepting proxies ("signed mode"),
-// event streams and clock skew, and shares a single connection when possible.
-// It is unrelated to the links between services and managed databases.
-package link
+// Package serverclient is the agent's HTTP client for the server. It handles CA
+// pinning, forward proxies, request signing for TLS-intercepting proxies
+// ("signed mode"), event streams and clock skew, and shares a single connection
+// when possible.
+package serverclient
 
 import (
 	"context"
@@ -30,7 +30,7 @@ const (
 	openTimeout = 10 * time.Second // until the first byte of a stream
 )
 
-// Config configures a Link.
+// Config configures a Client.
 type Config struct {
 	Server        string // https://host:port
 	Version       string
@@ -48,12 +48,12 @@ type KeySource interface {
 	SigningKeys() seal.Keys
 }
 
-// ErrReconfigured is returned when a stream ends because the link switched to
+// ErrReconfigured is returned when a stream ends because the client switched to
 // another certificate or server.
 var ErrReconfigured = errors.New("connection to the server was reconfigured")
 
-// Link is a client for one server. It is safe for concurrent use.
-type Link struct {
+// Client sends requests to one server. It is safe for concurrent use.
+type Client struct {
 	cfg Config
 
 	http1    atomic.Bool
@@ -74,61 +74,61 @@ type Link struct {
 	nextChunk     time.Time // see ThrottleChunk
 }
 
-// New returns a link that trusts only servers whose CA matches one of pins.
+// New returns a client that trusts only servers whose CA matches one of pins.
 // certificate is nil before the node has joined.
-func New(cfg Config, certificate *tls.Certificate, pins ...seal.Pin) *Link {
-	l := &Link{cfg: cfg}
-	l.SetCertificate(certificate, pins...)
-	return l
+func New(cfg Config, certificate *tls.Certificate, pins ...seal.Pin) *Client {
+	c := &Client{cfg: cfg}
+	c.SetCertificate(certificate, pins...)
+	return c
 }
 
 // SetCertificate replaces the client certificate and the CA pins. Later
 // requests use new connections, and open streams end with [ErrReconfigured].
-func (l *Link) SetCertificate(certificate *tls.Certificate, pins ...seal.Pin) {
-	config := client.PinnedTLS(l.Now, pins...)
+func (c *Client) SetCertificate(certificate *tls.Certificate, pins ...seal.Pin) {
+	config := client.PinnedTLS(c.Now, pins...)
 	if certificate != nil {
 		config.Certificates = []tls.Certificate{*certificate}
 	}
-	conns := &connTracker{dial: l.cfg.Dial, open: map[*trackedConn]struct{}{}}
+	conns := &connTracker{dial: c.cfg.Dial, open: map[*trackedConn]struct{}{}}
 	if conns.dial == nil {
-		conns.dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second, Control: l.recordDial}).DialContext
+		conns.dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second, Control: c.recordDial}).DialContext
 	}
-	conns.dial = l.cfg.Proxy.wrapDial(conns.dial, l.cfg.ProxyCAs)
-	negotiated, defaultTransports := l.newRoundTripper(conns, config, certificate, pins, false)
-	http1, http1Transports := l.newRoundTripper(conns, config, certificate, pins, true)
-	l.mu.Lock()
-	cancelStreams := l.cancelStreams
-	l.oldTransports = l.transports
-	l.transports = append(defaultTransports, http1Transports...)
-	l.conns, l.pins, l.certificate = conns, pins, certificate
-	l.client = client.New(l.cfg.Server, protocolSwitch{l, negotiated, http1}, l.cfg.header())
-	l.streamCtx, l.cancelStreams = context.WithCancel(context.Background())
-	l.mu.Unlock()
+	conns.dial = c.cfg.Proxy.wrapDial(conns.dial, c.cfg.ProxyCAs)
+	negotiated, defaultTransports := c.newRoundTripper(conns, config, certificate, pins, false)
+	http1, http1Transports := c.newRoundTripper(conns, config, certificate, pins, true)
+	c.mu.Lock()
+	cancelStreams := c.cancelStreams
+	c.oldTransports = c.transports
+	c.transports = append(defaultTransports, http1Transports...)
+	c.conns, c.pins, c.certificate = conns, pins, certificate
+	c.client = client.New(c.cfg.Server, protocolSwitch{c, negotiated, http1}, c.cfg.header())
+	c.streamCtx, c.cancelStreams = context.WithCancel(context.Background())
+	c.mu.Unlock()
 	if cancelStreams != nil {
 		cancelStreams()
 	}
 }
 
 // Reconnect makes later requests use new connections.
-func (l *Link) Reconnect() {
-	l.mu.Lock()
-	certificate, pins := l.certificate, l.pins
-	l.mu.Unlock()
-	l.SetCertificate(certificate, pins...)
+func (c *Client) Reconnect() {
+	c.mu.Lock()
+	certificate, pins := c.certificate, c.pins
+	c.mu.Unlock()
+	c.SetCertificate(certificate, pins...)
 }
 
 // signedMode wraps rt for use through a TLS-intercepting proxy. Without a
 // certificate it encrypts the join request; with one it signs every request.
-func (l *Link) signedMode(rt http.RoundTripper, certificate *tls.Certificate, pins []seal.Pin) http.RoundTripper {
+func (c *Client) signedMode(rt http.RoundTripper, certificate *tls.Certificate, pins []seal.Pin) http.RoundTripper {
 	if certificate == nil {
-		return sealingTransport{rt, l, pins[0]}
+		return sealingTransport{rt, c, pins[0]}
 	}
-	return signingTransport{rt, l, certificate.PrivateKey.(ed25519.PrivateKey)} // node keys are always Ed25519
+	return signingTransport{rt, c, certificate.PrivateKey.(ed25519.PrivateKey)} // node keys are always Ed25519
 }
 
-func (l *Link) wrap(rt http.RoundTripper) http.RoundTripper {
-	if l.cfg.WrapTransport != nil {
-		rt = l.cfg.WrapTransport(rt)
+func (c *Client) wrap(rt http.RoundTripper) http.RoundTripper {
+	if c.cfg.WrapTransport != nil {
+		rt = c.cfg.WrapTransport(rt)
 	}
 	return socksErrorTransport{rt}
 }
@@ -175,40 +175,40 @@ func (c Config) header() http.Header {
 }
 
 // SetSession sets the agent session ID sent with later requests.
-func (l *Link) SetSession(session string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.cfg.Session = session
-	l.client = &client.Client{Base: l.client.Base, HTTP: l.client.HTTP, Header: l.cfg.header()}
+func (c *Client) SetSession(session string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cfg.Session = session
+	c.client = &client.Client{Base: c.client.Base, HTTP: c.client.HTTP, Header: c.cfg.header()}
 }
 
-// Close closes the link's connections.
-func (l *Link) Close() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.cancelStreams()
-	l.conns.close()
-	l.oldTransports.CloseIdleConnections()
+// Close closes the client's connections.
+func (c *Client) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cancelStreams()
+	c.conns.close()
+	c.oldTransports.CloseIdleConnections()
 }
 
 // Call sends req to endpoint e and returns the response, with the same errors
 // as [client.Call]. wait extends the timeout for a long poll. After a timeout,
 // connections that received nothing are closed because they may be dead.
 func Call[Req, Res any](
-	ctx context.Context, l *Link, e api.Endpoint[Req, Res], req Req, wait time.Duration,
+	ctx context.Context, c *Client, e api.Endpoint[Req, Res], req Req, wait time.Duration,
 ) (Res, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout+wait)
 	defer cancel()
 	if e.Path == api.Heartbeat.Path {
 		ctx = context.WithValue(ctx, heartbeatKey{}, true)
 	}
-	l.mu.Lock()
-	c, conns, oldTransports, start := l.client, l.conns, l.oldTransports, time.Now()
-	l.mu.Unlock()
+	c.mu.Lock()
+	apiClient, conns, oldTransports, start := c.client, c.conns, c.oldTransports, time.Now()
+	c.mu.Unlock()
 	oldTransports.CloseIdleConnections() // some may have been busy when they were retired
-	res, err := client.Call(ctx, c, e, req)
-	if isCertTimeError(err) && l.fetchServerTime(ctx) == nil {
-		res, err = client.Call(ctx, c, e, req)
+	res, err := client.Call(ctx, apiClient, e, req)
+	if isCertTimeError(err) && c.fetchServerTime(ctx) == nil {
+		res, err = client.Call(ctx, apiClient, e, req)
 	}
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		conns.closeSilent(start)
@@ -221,29 +221,30 @@ func Call[Req, Res any](
 // whether the response was an event stream. The stream shares a connection with
 // other requests unless http1 is set. It ends with [ErrReconfigured] if the
 // certificate or server changes.
-func (l *Link) Listen(
+func (c *Client) Listen(
 	ctx context.Context, http1 bool, onEvent func(event string, data []byte),
 ) (opened bool, err error) {
-	return l.listen(ctx, http1, api.Stream.Path, openTimeout, onEvent)
+	return c.listen(ctx, http1, api.Stream.Path, openTimeout, onEvent)
 }
 
 // listen is like Listen for an arbitrary path and first-byte timeout.
-func (l *Link) listen(
+func (c *Client) listen(
 	ctx context.Context, http1 bool, path string, firstByteTimeout time.Duration,
 	onEvent func(event string, data []byte),
 ) (opened bool, err error) {
-	l.mu.Lock()
-	c, streamCtx := l.client, l.streamCtx
-	l.mu.Unlock()
+	c.mu.Lock()
+	apiClient, streamCtx := c.client, c.streamCtx
+	c.mu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(streamCtx, cancel)()
 	listener := Listener{
-		URL: c.Base + path, Transport: headerTransport{c.HTTP.Transport.(protocolSwitch).pick(http1), c.Header},
+		URL:         apiClient.Base + path,
+		Transport:   headerTransport{apiClient.HTTP.Transport.(protocolSwitch).pick(http1), apiClient.Header},
 		OpenTimeout: firstByteTimeout, IdleTimeout: api.Keepalive*2 + api.Keepalive/2,
 	}
 	opened, err = listener.Listen(ctx, onEvent)
-	if isCertTimeError(err) && l.fetchServerTime(ctx) == nil {
+	if isCertTimeError(err) && c.fetchServerTime(ctx) == nil {
 		opened, err = listener.Listen(ctx, onEvent)
 	}
 	if streamCtx.Err() != nil {
@@ -254,11 +255,11 @@ func (l *Link) listen(
 
 // Put sends data to endpoint e and returns the response, with the same errors as
 // [Call]. params must have the same type as e.Params. The caller sets the timeout.
-func Put[Res any](ctx context.Context, l *Link, e api.RawEndpoint, params any, data []byte) (Res, error) {
-	l.mu.Lock()
-	c := l.client
-	l.mu.Unlock()
-	res, err := client.Put[Res](ctx, c, e, params, data)
+func Put[Res any](ctx context.Context, c *Client, e api.RawEndpoint, params any, data []byte) (Res, error) {
+	c.mu.Lock()
+	apiClient := c.client
+	c.mu.Unlock()
+	res, err := client.Put[Res](ctx, apiClient, e, params, data)
 	return res, explainClosedConn(err)
 }
 
@@ -268,33 +269,33 @@ const downloadIdleTimeout = time.Minute
 // Get downloads a file. It returns the server's 200 or 206 response, whose body
 // the caller must close, or the same errors as [Call]. Reading the body fails
 // if no data arrives for a minute.
-func (l *Link) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
-	return l.get(ctx, path, header, l.HTTP1Forced())
+func (c *Client) Get(ctx context.Context, path string, header http.Header) (*http.Response, error) {
+	return c.get(ctx, path, header, c.HTTP1Forced())
 }
 
-// GetBulk is like [Link.Get] but uses a connection of its own. On a slow network,
+// GetBulk is like [Client.Get] but uses a connection of its own. On a slow network,
 // heartbeats would otherwise queue behind the data that is in flight.
-func (l *Link) GetBulk(ctx context.Context, path string, header http.Header) (*http.Response, error) {
-	return l.get(ctx, path, header, true)
+func (c *Client) GetBulk(ctx context.Context, path string, header http.Header) (*http.Response, error) {
+	return c.get(ctx, path, header, true)
 }
 
-func (l *Link) get(ctx context.Context, path string, header http.Header, http1 bool) (*http.Response, error) {
-	l.mu.Lock()
-	c := l.client
-	l.mu.Unlock()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Base+path, nil)
+func (c *Client) get(ctx context.Context, path string, header http.Header, http1 bool) (*http.Response, error) {
+	c.mu.Lock()
+	apiClient := c.client
+	c.mu.Unlock()
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, apiClient.Base+path, nil)
 	if err != nil {
 		return nil, err
 	}
 	r.Header = header.Clone()
 	r.Header.Set("Accept-Encoding", "identity") // the caller needs the file's exact bytes
 	w := &watchdog{
-		RoundTripper: headerTransport{c.HTTP.Transport.(protocolSwitch).pick(http1), c.Header},
+		RoundTripper: headerTransport{apiClient.HTTP.Transport.(protocolSwitch).pick(http1), apiClient.Header},
 		openTimeout:  downloadIdleTimeout,
 		idleTimeout:  downloadIdleTimeout,
 	}
 	w.validated.Store(true) // every byte counts as progress
-	resp, err := (&http.Client{Transport: w, CheckRedirect: c.HTTP.CheckRedirect}).Do(r)
+	resp, err := (&http.Client{Transport: w, CheckRedirect: apiClient.HTTP.CheckRedirect}).Do(r)
 	if err != nil {
 		return nil, err
 	}

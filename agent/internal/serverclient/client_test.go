@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"context"
@@ -37,20 +37,20 @@ func TestDialLimitDuringOutage(t *testing.T) {
 func TestOtherRequestsLeaveDialsForHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var dials atomic.Int64
-		l := New(Config{
+		c := New(Config{
 			Server: "https://server", Clock: time.Now,
 			Dial: func(context.Context, string, string) (net.Conn, error) {
 				dials.Add(1)
 				return nil, errors.New("connection refused")
 			},
 		}, nil)
-		defer l.Close()
+		defer c.Close()
 		for range 20 {
-			_, _ = Call(t.Context(), l, api.PostDatabaseReport, api.DatabaseReport{}, 0)
+			_, _ = Call(t.Context(), c, api.PostDatabaseReport, api.DatabaseReport{}, 0)
 		}
 		others := dials.Load()
 		for range 20 {
-			_, _ = Call(t.Context(), l, api.Heartbeat, api.HeartbeatRequest{}, 0)
+			_, _ = Call(t.Context(), c, api.Heartbeat, api.HeartbeatRequest{}, 0)
 		}
 		if heartbeats := dials.Load() - others; others != 6 || heartbeats != 4 {
 			t.Errorf("dials = %d for other requests and %d for heartbeats, want 6 and 4", others, heartbeats)
@@ -63,19 +63,20 @@ func TestOtherRequestsLeaveDialsForHeartbeats(t *testing.T) {
 // The estimated offset changes only if it is outside those bounds.
 func TestClampOffset(t *testing.T) {
 	now := time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC)
-	l := &Link{cfg: Config{Clock: func() time.Time { return now }}}
+	c := &Client{cfg: Config{Clock: func() time.Time { return now }}}
 	sent := now.Add(-20 * time.Second) // a long poll
-	for _, c := range []struct{ before, server, want time.Duration }{
+	for _, tt := range []struct{ before, server, want time.Duration }{
 		{0, -time.Second, 0},
 		{0, time.Hour, time.Hour},
 		{time.Hour, time.Hour - 10*time.Second, time.Hour},
 		{time.Hour, -time.Hour, -time.Hour + 21*time.Second},
 		{300 * time.Millisecond, 0, 300 * time.Millisecond},
 	} {
-		l.offset = c.before
-		l.clampOffset(now.Add(c.server), sent)
-		if l.offset != c.want {
-			t.Errorf("offset %v, response signed at %v: new offset = %v, want %v", c.before, c.server, l.offset, c.want)
+		c.offset = tt.before
+		c.clampOffset(now.Add(tt.server), sent)
+		if c.offset != tt.want {
+			t.Errorf("offset %v, response signed at %v: new offset = %v, want %v",
+				tt.before, tt.server, c.offset, tt.want)
 		}
 	}
 }

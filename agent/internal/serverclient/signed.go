@@ -1,4 +1,4 @@
-package link
+package serverclient
 
 import (
 	"bytes"
@@ -26,8 +26,8 @@ import (
 // "Signed requests".
 type signingTransport struct {
 	http.RoundTripper
-	link *Link
-	key  ed25519.PrivateKey
+	client *Client
+	key    ed25519.PrivateKey
 }
 
 // maxResends allows a retry for every connection in the idle pool, since all of
@@ -62,8 +62,8 @@ func (s signingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
 	r.Header.Set("Accept-Encoding", "identity") // transparent decompression would change the signed bytes
-	sentAt := s.link.cfg.Clock()
-	if err := seal.SignRequest(r, s.key, s.link.Now()); err != nil {
+	sentAt := s.client.cfg.Clock()
+	if err := seal.SignRequest(r, s.key, s.client.Now()); err != nil {
 		return nil, err
 	}
 	resp, err := s.RoundTripper.RoundTrip(r)
@@ -74,11 +74,11 @@ func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
 	if isSignatureExempt(r.URL.Path, resp) {
 		return resp, nil
 	}
-	signedAt, err := client.VerifyResponse(resp, r, s.link.cfg.Keys.SigningKeys())
+	signedAt, err := client.VerifyResponse(resp, r, s.client.cfg.Keys.SigningKeys())
 	if err != nil {
 		return nil, err
 	}
-	s.link.clampOffset(signedAt, sentAt)
+	s.client.clampOffset(signedAt, sentAt)
 	return resp, nil
 }
 
@@ -89,14 +89,14 @@ const chunkInterval = 25 * time.Millisecond
 
 // ThrottleChunk waits until the next request of a chunked transfer may start, or
 // until ctx is done.
-func (l *Link) ThrottleChunk(ctx context.Context) {
-	if l.InterceptingProxy() == nil {
+func (c *Client) ThrottleChunk(ctx context.Context) {
+	if c.InterceptingProxy() == nil {
 		return
 	}
-	l.mu.Lock()
-	wait := max(0, time.Until(l.nextChunk))
-	l.nextChunk = time.Now().Add(wait + chunkInterval)
-	l.mu.Unlock()
+	c.mu.Lock()
+	wait := max(0, time.Until(c.nextChunk))
+	c.nextChunk = time.Now().Add(wait + chunkInterval)
+	c.mu.Unlock()
 	select {
 	case <-ctx.Done():
 	case <-time.After(wait):
@@ -160,13 +160,13 @@ func needsNewSignature(resp *http.Response) bool {
 // has one-second resolution and lies between sent and now. That gives a lower
 // and an upper bound for the offset. The bounds are far apart for a long poll,
 // so the offset changes only if it is outside them.
-func (l *Link) clampOffset(signed, sent time.Time) {
-	now := l.cfg.Clock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (c *Client) clampOffset(signed, sent time.Time) {
+	now := c.cfg.Clock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	lower, upper := signed.Sub(now), signed.Add(time.Second).Sub(sent)
-	l.offset = min(max(l.offset, lower), upper)
-	l.offsetKnown = true
+	c.offset = min(max(c.offset, lower), upper)
+	c.offsetKnown = true
 }
 
 // sealingTransport encrypts a join request to the server so that a
@@ -174,8 +174,8 @@ func (l *Link) clampOffset(signed, sent time.Time) {
 // "Sealed data".
 type sealingTransport struct {
 	http.RoundTripper
-	link *Link
-	pin  seal.Pin
+	client *Client
+	pin    seal.Pin
 }
 
 // RoundTrip fetches the server's key on every attempt, because it may have been
@@ -235,7 +235,7 @@ func (s sealingTransport) seal(r *http.Request, doc api.TrustDocument, join []by
 // must not act on their error codes.
 func (s sealingTransport) fetchTrust(ctx context.Context) (t seal.TrustStore, doc api.TrustDocument, err error) {
 	nonce := rand.Text()
-	c := client.New(s.link.cfg.Server, s.RoundTripper, s.link.cfg.header())
+	c := client.New(s.client.cfg.Server, s.RoundTripper, s.client.cfg.header())
 	e, err := client.Call(ctx, c, api.GetTrust, api.TrustRequest{Nonce: nonce})
 	if isUntrustedCert(err) {
 		return t, doc, err
