@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -229,7 +229,7 @@ func (f *crashFixture) crashDuringVolumeRemoval(point string) {
 func (f *crashFixture) expectRemoved() {
 	expectEqual(f.t, "containers", f.Engine.Docker("ps", "--all", "--quiet"), "")
 	expectEqual(f.t, "networks", f.Engine.Docker("network", "ls", "--quiet", "--filter", "type=custom"), "")
-	expectEqual(f.t, "number of apps", len(cluster.Must(f.Server, api.ListApps, api.ListAppsRequest{}).Items), 0)
+	expectEqual(f.t, "number of apps", len(testfleet.Must(f.Server, api.ListApps, api.ListAppsRequest{}).Items), 0)
 }
 
 func (f *crashFixture) expectRunning() {
@@ -250,7 +250,7 @@ func (f *crashFixture) expectRunning() {
 func checkSoleDeployment(b *testbed.Testbed, id string) error {
 	terminalStates := []api.DeploymentState{api.DeploymentFailed, api.DeploymentReplaced, api.DeploymentRemoved}
 	var reported []string
-	for _, d := range cluster.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{}).Items {
+	for _, d := range testfleet.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{}).Items {
 		if d.ID == id && d.State != api.DeploymentRunning || d.ID != id && !slices.Contains(terminalStates, d.State) {
 			return fmt.Errorf("revision %d is %s: %s", d.Revision, d.State, d.Message)
 		}

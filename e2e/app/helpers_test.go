@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // newProject marks the test as parallel, starts a testbed (a server, an agent and a
@@ -29,7 +29,7 @@ SERVE='trap exit TERM; httpd -f -h /tmp & wait'
 
 // latestDeployment returns the most recent deployment of an app.
 func latestDeployment(b *testbed.Testbed, app string) api.Deployment {
-	return cluster.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{App: app}).Items[0]
+	return testfleet.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{App: app}).Items[0]
 }
 
 func expectEqual[T comparable](t *testing.T, what string, got, want T) {

@@ -22,11 +22,11 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -62,7 +62,7 @@ func TestStopAndRemoveInterruptAPull(t *testing.T) {
 	for i, action := range []string{"stop", "remove"} {
 		r.push(action, runtime.GOARCH)
 		r.hang.Store(true)
-		deploy := cluster.Must(b.Server, api.DeployApp, api.DeployAppRequest{App: "site"})
+		deploy := testfleet.Must(b.Server, api.DeployApp, api.DeployAppRequest{App: "site"})
 		wait.For(t, "the pull to hang", func() error {
 			if n := r.hungRequests.Load(); n <= int32(i) {
 				return fmt.Errorf("%d requests have hung", n)
@@ -71,7 +71,7 @@ func TestStopAndRemoveInterruptAPull(t *testing.T) {
 		})
 		b.Beckon("app", action, "site")
 		expectEqual(t, "running containers", b.Engine.Docker("ps", "--quiet"), "")
-		command := cluster.Must(b.Server, api.GetCommand, api.CommandRequest{ID: deploy.Items[0].CommandID})
+		command := testfleet.Must(b.Server, api.GetCommand, api.CommandRequest{ID: deploy.Items[0].CommandID})
 		expectEqual(t, "state of the deploy command", command.State, api.Superseded)
 	}
 }
@@ -169,7 +169,7 @@ func (r *testRegistry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 }
 
 func (r *testRegistry) login(b *testbed.Testbed) {
-	cluster.Must(b.Server, api.PutRegistryLogin, api.PutRegistryLoginRequest{
+	testfleet.Must(b.Server, api.PutRegistryLogin, api.PutRegistryLoginRequest{
 		Host: r.host, Username: registryUser, Password: registryPassword,
 	})
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 func TestAppsCannotReachEachOther(t *testing.T) {
@@ -45,7 +45,7 @@ services:
 secrets: {token: {file: token.txt}}
 `)
 	setKey := func(value string) {
-		cluster.Must(b.Server, api.SetSecret, api.SetSecretRequest{
+		testfleet.Must(b.Server, api.SetSecret, api.SetSecretRequest{
 			Secret: "payments", Values: map[string]string{"KEY": value},
 		})
 	}
@@ -99,7 +99,7 @@ services:
   web: {image: $BUSYBOX, command: [sh, -c, $SERVE], ports: [80], volumes: ["/etc:/host:ro"]}
 `)
 	admin := b.Server.Token
-	b.Server.Token = cluster.Must(b.Server, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
+	b.Server.Token = testfleet.Must(b.Server, api.CreateOperatorToken, api.CreateOperatorTokenRequest{
 		Name: "ci", Scope: api.ScopeDeploy, Apps: []string{"monitor"},
 	}).Token
 	b.BeckonFails("admin", "deploy")

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 func TestReplicasKeepTheirAutomaticPorts(t *testing.T) {
@@ -98,7 +98,7 @@ services:
 	b.WaitForStatus("site", api.AppDegraded, 1)
 	suite.ExpectContains(t, b.Beckon("app", "list"), "degraded", "1/2")
 	suite.ExpectContains(t, b.Beckon("event", "list", "--app", "site"), "deployment_degraded")
-	_, metrics := cluster.RawCall(t, b.Server, b.Server.Token, http.MethodGet, "/metrics", "text/plain", "")
+	_, metrics := testfleet.RawCall(t, b.Server, b.Server.Token, http.MethodGet, "/metrics", "text/plain", "")
 	suite.ExpectContains(t, string(metrics), `{app="site",state="degraded"} 1`)
 	b.Exec("site", "db", "rm /tmp/fail")
 	b.WaitForStatus("site", api.AppRunning, 2)

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -40,7 +40,7 @@ volumes:
 	b.BeckonFails("in use", "volume", "remove", "store", "named")
 	b.Beckon("app", "remove", "store")
 	wait.For(t, "four unused volumes with sizes", func() error {
-		volumes := cluster.Must(b.Server, api.ListVolumes, api.ListVolumesRequest{App: "store"}).Items
+		volumes := testfleet.Must(b.Server, api.ListVolumes, api.ListVolumesRequest{App: "store"}).Items
 		for _, v := range volumes {
 			if v.InUse || v.SizeBytes == nil || *v.SizeBytes == 0 {
 				return fmt.Errorf("volume is %+v", v)

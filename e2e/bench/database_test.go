@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // newPgbench returns a node with the database "bench", initialized by pgbench.
@@ -46,7 +46,7 @@ func BenchmarkDatabaseBackup(b *testing.B) {
 	}
 	for range rounds {
 		measure("backup", func() { bed.Beckon("backup", "schedule", "run", "local") })
-		backup := cluster.Must(bed.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+		backup := testfleet.Must(bed.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 		seconds["dump"] = append(seconds["dump"], float64(backup.DurationMS)/1000)
 		measure("pg_dump", func() { shell("pg_dump -U app -Fc -f $PGDATA/../bare.dump app") })
 		measure("restore", func() { bed.Beckon("db", "restore", "bench", "latest", "--skip-backup", "--yes") })
@@ -92,7 +92,7 @@ func BenchmarkDatabaseMemory(b *testing.B) {
 		bed.SQL(fmt.Sprintf("INSERT INTO noise SELECT gen_random_bytes(1024) FROM generate_series(1, %d)",
 			addedMiB<<10))
 		bed.Beckon("db", "backup", "bench")
-		backup := cluster.Must(bed.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+		backup := testfleet.Must(bed.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 		bed.Beckon("backup", "verify", backup.ID)
 		bed.Beckon("db", "export", "bench", "bench.dump", "--backup", backup.ID, "--replace")
 		bed.Beckon("db", "import", "bench", "bench.dump", "--replace")

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -38,7 +38,7 @@ func BenchmarkMeshThroughput(b *testing.B) {
 	address := bed.EnableTunnel(gateway, node)
 	var status api.NodeMesh
 	wait.For(b, "the node's report", func() error {
-		if status = cluster.Must(bed.Server, api.GetNodeMesh, api.NodeRequest{Node: node.Node.ID}); status.MTU == 0 {
+		if status = testfleet.Must(bed.Server, api.GetNodeMesh, api.NodeRequest{Node: node.Node.ID}); status.MTU == 0 {
 			return fmt.Errorf("mesh = %+v", status)
 		}
 		return nil

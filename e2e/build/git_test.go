@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/gitserver"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 const (
@@ -24,7 +24,7 @@ func newPrivateRepo(t *testing.T, b *testbed.Testbed) *gitserver.Repo {
 	t.Helper()
 	repo := gitserver.Start(t).Repo("team/shop")
 	repo.RequirePassword("ci", gitToken)
-	cluster.Must(b.Server, api.PutGitCredential,
+	testfleet.Must(b.Server, api.PutGitCredential,
 		api.PutGitCredentialRequest{URL: repo.URL, Username: "ci", Password: gitToken})
 	return repo
 }
@@ -32,7 +32,7 @@ func newPrivateRepo(t *testing.T, b *testbed.Testbed) *gitserver.Repo {
 // notify sends the webhook request for a push to main and checks its status.
 func notify(t *testing.T, b *testbed.Testbed, repo *gitserver.Repo, secret string, wantStatus int) {
 	t.Helper()
-	hook := cluster.Must(b.Server, api.GetWebhook, api.AppRequest{App: "shop"})
+	hook := testfleet.Must(b.Server, api.GetWebhook, api.AppRequest{App: "shop"})
 	url := b.Server.URL + "/api/v1/webhooks/" + hook.ID
 	res, err := http.DefaultClient.Do(repo.PushEvent(gitserver.GitHub, url, secret, "refs/heads/main"))
 	if err != nil {
@@ -58,7 +58,7 @@ func TestPushIsBuiltOnOneNodeAndRunsOnAnother(t *testing.T) {
 	site.WaitForResponse(8080, "v1")
 
 	// The push changes both the code and the Compose file.
-	cluster.Must(site.Server, api.PutWebhook, api.PutWebhookRequest{App: "shop", Secret: webhookSecret})
+	testfleet.Must(site.Server, api.PutWebhook, api.PutWebhookRequest{App: "shop", Secret: webhookSecret})
 	commit := repo.Commit("Move the shop", map[string]string{
 		"compose.yaml": composeFile("shop", 8081), "web/index.html": "v2",
 	})

@@ -15,11 +15,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -76,7 +76,7 @@ func noise(size int) string {
 }
 
 func listBuilds(b *testbed.Testbed, app string) []api.Build {
-	return cluster.Must(b.Server, api.ListBuilds, api.ListBuildsRequest{App: app}).Items
+	return testfleet.Must(b.Server, api.ListBuilds, api.ListBuildsRequest{App: app}).Items
 }
 
 // waitForBuild waits until the app's latest build has a state, and returns it.

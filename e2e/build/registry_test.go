@@ -17,9 +17,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -59,7 +59,8 @@ func TestPushedImagesRunBehindProxy(t *testing.T) {
 	site.Beckon("app", "rollback", "shop")
 	site.WaitForResponse(8080, "v1")
 	site.BeckonFails("beckon image push", "deploy", "shop", "--node", "other")
-	digest := cluster.Must(site.Server, api.ListRevisions, api.ListRevisionsRequest{App: "shop"}).Items[0].Images["shop"]
+	digest := testfleet.Must(site.Server, api.ListRevisions,
+		api.ListRevisionsRequest{App: "shop"}).Items[0].Images["shop"]
 	deployImage(other.Testbed, digest)
 	other.WaitForResponse(8080, "v1")
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -69,7 +69,7 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	one.Beckon("build", "cancel", "slow")
 
 	// Neither a Dockerfile nor a spec of another app can reach the image.
-	token := cluster.Must(one.Server, api.CreateOperatorToken,
+	token := testfleet.Must(one.Server, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: "blog", Scope: api.ScopeDeploy, Apps: []string{"blog"}})
 	one.Env = []string{"BECKON_TOKEN=" + token.Token}
 	inspect := func(format string) string {

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -108,7 +108,7 @@ func TestNodeIsDegradedWhileRegistryIsUnreachable(t *testing.T) {
 	waitForHealth := func(reachable bool) {
 		t.Helper()
 		wait.For(t, fmt.Sprintf("reachable to be %v", reachable), func() error {
-			n := cluster.Must(site.Server, api.GetNode, api.NodeRequest{Node: "site"})
+			n := testfleet.Must(site.Server, api.GetNode, api.NodeRequest{Node: "site"})
 			if n.Health == nil || n.Health.Registry == nil || n.Health.Registry.Reachable != reachable {
 				return fmt.Errorf("health is %+v", n.Health)
 			}

@@ -16,11 +16,11 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -73,7 +73,7 @@ type scriptState struct {
 	t         testing.TB
 	processes map[string]*proc.Process
 	binDir    string
-	cluster   *cluster.Cluster // nil unless the script runs against two servers
+	fleet     *testfleet.Fleet // nil unless the script runs against two servers
 }
 
 func setup(e *testscript.Env, binDir string) error {
@@ -103,10 +103,10 @@ func setup(e *testscript.Env, binDir string) error {
 
 // cleanup kills the script's background processes and removes its containers.
 func (s *scriptState) cleanup(dir string) {
-	if s.cluster != nil {
-		s.cluster.Stop() // before the script's directory is removed
+	if s.fleet != nil {
+		s.fleet.Stop() // before the script's directory is removed
 		if s.t.Failed() {
-			s.t.Log(s.cluster.Logs())
+			s.t.Log(s.fleet.Logs())
 		}
 	}
 	for _, p := range s.processes {
@@ -258,7 +258,7 @@ func cmdCapture(ts *testscript.TestScript, neg bool, args []string) {
 
 func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 	checkArgs(ts, neg, args, 0, "start-server")
-	if cluster.HAFromEnv() != nil {
+	if testfleet.HAFromEnv() != nil {
 		startTwoServers(ts)
 		return
 	}
@@ -274,16 +274,16 @@ func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 // "server" is the first one.
 func startTwoServers(ts *testscript.TestScript) {
 	s := stateOf(ts)
-	if s.cluster == nil {
-		s.cluster = cluster.New(s.t, cluster.Config{
+	if s.fleet == nil {
+		s.fleet = testfleet.New(s.t, testfleet.Config{
 			BinDir: s.binDir, DataDir: ts.MkAbs("srv"),
 			AgentAddr: ts.Getenv("AGENTS"), OperatorAddr: ts.Getenv("OPERATORS"),
 		})
 	}
-	s.cluster.Start("")
-	s.processes["server"] = s.cluster.ServerProcess
-	ts.Setenv("BECKON_TOKEN", s.cluster.Token)
-	ts.Setenv("BECKON_PROXY_CA", s.cluster.ProxyCA)
+	s.fleet.Start("")
+	s.processes["server"] = s.fleet.ServerProcess
+	ts.Setenv("BECKON_TOKEN", s.fleet.Token)
+	ts.Setenv("BECKON_PROXY_CA", s.fleet.ProxyCA)
 }
 
 func cmdStartNode(ts *testscript.TestScript, neg bool, args []string) {

@@ -15,9 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/baseline"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/version"
 )
@@ -94,7 +94,7 @@ func (f *fixture) restartAgent(r release) {
 
 func (f *fixture) node() api.Node {
 	f.t.Helper()
-	return cluster.Must(f.Server, api.GetNode, api.NodeRequest{Node: f.Node.ID})
+	return testfleet.Must(f.Server, api.GetNode, api.NodeRequest{Node: f.Node.ID})
 }
 
 // waitForAgent waits until the node is connected and runs the given release.

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -29,7 +29,7 @@ const (
 // curlNode is a node whose agent is curl-agent.sh.
 type curlNode struct {
 	t        *testing.T
-	cluster  *cluster.Cluster
+	fleet    *testfleet.Fleet
 	node     string // node ID
 	token    api.CreatedJoinToken
 	stateDir string
@@ -41,10 +41,10 @@ type curlNode struct {
 func newCurlNode(t *testing.T) *curlNode {
 	t.Helper()
 	requireCurlAgentTools(t)
-	cn := &curlNode{t: t, cluster: suite.NewCluster(t), stateDir: filepath.Join(t.TempDir(), "state")}
+	cn := &curlNode{t: t, fleet: suite.NewFleet(t), stateDir: filepath.Join(t.TempDir(), "state")}
 	cn.hookLog = filepath.Join(filepath.Dir(cn.stateDir), "hook.log")
-	cn.cluster.Start("")
-	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken,
+	cn.fleet.Start("")
+	cn.token = testfleet.Must(cn.fleet, api.CreateJoinToken,
 		api.CreateJoinTokenRequest{Name: "bash-1", AutoApprove: true})
 	cn.node = cn.token.NodeID
 	return cn
@@ -132,14 +132,14 @@ func (cn *curlNode) start(snippet string, args ...string) {
 
 func (cn *curlNode) getNode() api.Node {
 	cn.t.Helper()
-	return cluster.Must(cn.cluster, api.GetNode, api.NodeRequest{Node: cn.node})
+	return testfleet.Must(cn.fleet, api.GetNode, api.NodeRequest{Node: cn.node})
 }
 
 // send queues a command and waits at most the given number of seconds for it to
 // finish.
 func (cn *curlNode) send(kind string, seconds api.Wait) api.CommandStatus {
 	cn.t.Helper()
-	return cluster.Must(cn.cluster, api.SendCommand, api.SendCommandRequest{
+	return testfleet.Must(cn.fleet, api.SendCommand, api.SendCommandRequest{
 		WriteOptions: api.WriteOptions{Wait: seconds},
 		Node:         cn.node,
 		Kind:         kind,
@@ -176,7 +176,7 @@ func TestCurlAgentLifecycle(t *testing.T) {
 	if code != 1 || !strings.Contains(cn.process.Stderr(), "token was not sent") {
 		t.Fatalf("exit code with a wrong pin = %d (error: %v), want 1\n%s", code, err, cn.process.Stderr())
 	}
-	token := cluster.Must(cn.cluster, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items[0]
+	token := testfleet.Must(cn.fleet, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items[0]
 	if token.State != api.TokenStateUnused {
 		t.Fatalf("token state after a wrong pin = %s, want unused", token.State)
 	}
@@ -221,7 +221,7 @@ func TestCurlAgentDeploys(t *testing.T) {
 	req.Spec = &api.AppSpec{Services: map[string]api.Service{
 		"shop": {Image: "shop:1", PullPolicy: api.PullNever, Env: map[string]string{"PASSWORD": "pässword"}},
 	}}
-	if d := cluster.Must(cn.cluster, api.DeployApp, req).Items[0]; d.State != api.DeploymentRunning {
+	if d := testfleet.Must(cn.fleet, api.DeployApp, req).Items[0]; d.State != api.DeploymentRunning {
 		t.Errorf("deployment is %s (%s), want running", d.State, d.Message)
 	}
 	log, err := os.ReadFile(cn.hookLog)
@@ -253,7 +253,7 @@ func (cn *curlNode) crashDuringCommand(address string) {
 		t.Errorf("restarted agent did not log the same node ID:\n%s", stderr)
 	}
 	wait.For(t, "the command to finish", func() error {
-		c := cluster.Must(cn.cluster, api.GetCommand, api.CommandRequest{ID: sent.ID})
+		c := testfleet.Must(cn.fleet, api.GetCommand, api.CommandRequest{ID: sent.ID})
 		if !c.State.Terminal() {
 			return fmt.Errorf("command is %s", c.State)
 		}
@@ -301,14 +301,14 @@ func TestCurlAgentRenewsAndIsRevoked(t *testing.T) {
 		t.Errorf("stop after renewal is %s: %+v, want succeeded", c.State, c.Result)
 	}
 
-	cluster.Must(cn.cluster, api.RevokeNode, api.RevokeNodeRequest{Node: cn.node})
+	testfleet.Must(cn.fleet, api.RevokeNode, api.RevokeNodeRequest{Node: cn.node})
 	if code, err := cn.process.Wait(wait.Timeout); code != 77 {
 		t.Fatalf("exit code after revocation = %d (error: %v), want 77\n%s", code, err, cn.process.Stderr())
 	}
 	if code, err := cn.run("", cn.token.URL, cn.stateDir).Wait(wait.Timeout); code != 77 {
 		t.Errorf("exit code after restart = %d (error: %v), want 77\n%s", code, err, cn.process.Stderr())
 	}
-	cn.token = cluster.Must(cn.cluster, api.CreateJoinToken,
+	cn.token = testfleet.Must(cn.fleet, api.CreateJoinToken,
 		api.CreateJoinTokenRequest{Name: "bash-2", AutoApprove: true})
 	cn.node = cn.token.NodeID
 	cn.start("", cn.token.URL, cn.stateDir, cn.token.Token, cn.token.CASHA256)

@@ -68,7 +68,7 @@ func TestLongBuildLog(t *testing.T) {
 	id, task := f.startBuild("site", gitserver.Start(t).Repo("team/site"), "First")
 	task.Log(strings.Repeat("step\n", 6000) + strings.Repeat("wide", 400))
 
-	b := browser.New(t, serveOnLoopback(t, f.Cluster))
+	b := browser.New(t, serveOnLoopback(t, f.Fleet))
 	b.Open("/builds/" + id)
 	signIn(b, f.Token)
 	b.Until(`$("#log-lines").lastChild?.textContent.includes("wide")`)

@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakeupgrade"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -31,7 +31,7 @@ const agentVersion = "1.3.2"
 // fleet is a real server and real agents in this process. Only Docker, BuildKit,
 // Caddy, WireGuard, PostgreSQL, upgrades and the machines' hardware are simulated.
 type fleet struct {
-	*simcluster.Cluster
+	*simfleet.Fleet
 	dir      string
 	builder  fakebuilder.Builder
 	machines map[string]*machine
@@ -47,8 +47,8 @@ type machine struct {
 	docker    *fakedocker.Engine
 	databases *fakedb.Node
 	upgrades  *fakeupgrade.Node
-	mesh      *fakeMesh         // nil if the machine is not in the mesh
-	agent     *simcluster.Agent // nil while the machine is off
+	mesh      *fakeMesh       // nil if the machine is not in the mesh
+	agent     *simfleet.Agent // nil while the machine is off
 }
 
 func (m *machine) startDocker(t *testing.T) {
@@ -60,7 +60,7 @@ func (m *machine) startDocker(t *testing.T) {
 // at the current time minus age. It then restarts the server and the running
 // agents in real time, which a browser needs.
 func newFleet(t *testing.T, age time.Duration, history func(*fleet)) *fleet {
-	f := &fleet{Cluster: &simcluster.Cluster{}, dir: t.TempDir(), machines: map[string]*machine{}}
+	f := &fleet{Fleet: &simfleet.Fleet{}, dir: t.TempDir(), machines: map[string]*machine{}}
 	now := time.Now()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now.Add(-age)))
@@ -85,10 +85,10 @@ func newFleet(t *testing.T, age time.Duration, history func(*fleet)) *fleet {
 }
 
 func (f *fleet) startServer(t *testing.T) {
-	sc := simcluster.New(t)
-	sc.DataDir, sc.Token, sc.Contract = filepath.Join(f.dir, "server"), f.Token, nil
-	f.Cluster = sc
-	sc.StartServer()
+	sim := simfleet.New(t)
+	sim.DataDir, sim.Token, sim.Contract = filepath.Join(f.dir, "server"), f.Token, nil
+	f.Fleet = sim
+	sim.StartServer()
 }
 
 // waitForUsage waits until every running machine has reported its usage.
@@ -114,7 +114,7 @@ func (f *fleet) join(m machine, approve bool) {
 	m.databases = fakedb.New(filepath.Join(f.dir, m.name))
 	m.upgrades = new(fakeupgrade.Node)
 	f.machines[m.name] = &m
-	token := simcluster.Must(f.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+	token := simfleet.Must(f.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: m.name, Labels: api.Labels{"site": m.site, "role": m.role}, AutoApprove: approve, AllowMachineReuse: true,
 	})
 	options := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
@@ -126,7 +126,7 @@ func (f *fleet) join(m machine, approve bool) {
 func (f *fleet) agentConfig(m *machine) agent.Config {
 	return agent.Config{
 		StateDir: filepath.Join(f.dir, m.name), Log: f.Log, Proxy: "none", DisableLocalAPI: true,
-		JitterSeed: simcluster.JitterSeed(m.name), Version: agentVersion, NoRemoteUpgrades: m.noUpgrades,
+		JitterSeed: simfleet.JitterSeed(m.name), Version: agentVersion, NoRemoteUpgrades: m.noUpgrades,
 		Intervals: agent.Intervals{Observe: 5 * time.Minute, Reconcile: 5 * time.Minute},
 		WrapTransport: func(next http.RoundTripper) http.RoundTripper {
 			if !m.noUpgrades {
@@ -164,7 +164,7 @@ func (f *fleet) powerOff(name string) {
 // returns. It requires fake time.
 func (f *fleet) powerOffDuringRestart(name, app string) string {
 	f.machines[name].docker.SetMode(fakedocker.Hanging)
-	id := simcluster.Must(f.Cluster, api.RestartApp, api.ChangeAppRequest{App: app, Node: name}).Items[0].ID
+	id := simfleet.Must(f.Fleet, api.RestartApp, api.ChangeAppRequest{App: app, Node: name}).Items[0].ID
 	time.Sleep(2 * time.Second)
 	f.powerOff(name)
 	if state := f.Command(id).State; state != "acked" {
@@ -176,7 +176,7 @@ func (f *fleet) powerOffDuringRestart(name, app string) string {
 // deploy deploys an app to the machines with a role, and lets two minutes of
 // fake time pass.
 func (f *fleet) deploy(app, role, compose string) api.Rollout {
-	res := simcluster.Must(f.Cluster, api.DeployApp, api.DeployAppRequest{App: app, AppDefinition: api.AppDefinition{
+	res := simfleet.Must(f.Fleet, api.DeployApp, api.DeployAppRequest{App: app, AppDefinition: api.AppDefinition{
 		Compose: compose, Placement: api.Placement{Labels: api.Labels{"role": role}},
 	}})
 	time.Sleep(2 * time.Minute)
@@ -235,7 +235,7 @@ func (m *machine) rewriteHeartbeat(beat *api.HeartbeatRequest) {
 	for i := range beat.Metrics.Instances {
 		instance := &beat.Metrics.Instances[i]
 		series := m.name + instance.Service
-		size := float64(1+simcluster.JitterSeed(instance.Service)%4) * m.cpu
+		size := float64(1+simfleet.JitterSeed(instance.Service)%4) * m.cpu
 		instance.CPUCores = new(size * fluctuate(series, 0.4))
 		instance.MemBytes = new(int64(size * 4e8 * fluctuate(series, 0.1)))
 	}
@@ -243,7 +243,7 @@ func (m *machine) rewriteHeartbeat(beat *api.HeartbeatRequest) {
 
 // fluctuate returns a factor within amplitude of 1 that varies over time.
 func fluctuate(series string, amplitude float64) float64 {
-	seed, now := simcluster.JitterSeed(series), time.Now().Unix()
+	seed, now := simfleet.JitterSeed(series), time.Now().Unix()
 	minutes := float64(now)/60 + float64(seed%1000)
 	noise := 2*rand.New(rand.NewPCG(seed, uint64(now))).Float64() - 1
 	return 1 + amplitude*(0.5*math.Sin(minutes/9)+0.25*math.Sin(minutes/2.3)+0.25*noise)

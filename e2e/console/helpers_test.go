@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/e2e/harness/browser"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // signIn submits the sign-in page and waits for live updates to start.
@@ -29,9 +29,9 @@ func selectNodes(b *browser.Browser, names ...string) {
 }
 
 // serveOnLoopback makes a simulated server reachable on loopback and returns its origin.
-func serveOnLoopback(t *testing.T, sc *simcluster.Cluster) string {
+func serveOnLoopback(t *testing.T, sim *simfleet.Fleet) string {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "server"})
-	proxy.Transport = &http.Transport{DialContext: sc.DialOperatorAPI, DisableKeepAlives: true}
+	proxy.Transport = &http.Transport{DialContext: sim.DialOperatorAPI, DisableKeepAlives: true}
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	front := httptest.NewServer(proxy)
 	t.Cleanup(front.Close)

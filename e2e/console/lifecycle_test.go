@@ -10,10 +10,10 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/browser"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -35,7 +35,7 @@ services:
 type lifecycle struct {
 	*browser.Browser
 	t      *testing.T
-	server *cluster.Cluster
+	server *testfleet.Fleet
 	engine *engine.Engine
 	agent  *proc.Process
 }
@@ -44,7 +44,7 @@ type lifecycle struct {
 // manage an app on it and revoke it. It uses the real binaries and Docker.
 func TestLifecycle(t *testing.T) {
 	t.Parallel()
-	l := &lifecycle{t: t, server: suite.NewCluster(t), engine: engine.New(t, engine.Docker)}
+	l := &lifecycle{t: t, server: suite.NewFleet(t), engine: engine.New(t, engine.Docker)}
 	l.engine.Import(engine.Image{Name: "example.test/hello:1"})
 	l.engine.Docker("tag", "example.test/hello:1", "example.test/hello:2")
 	l.server.Start("")
@@ -111,7 +111,7 @@ func (l *lifecycle) deploy() {
 	l.Click("Review changes")
 	l.WaitForText("[data-preview]", "example.test/hello:1")
 	l.Until(`!$("#gutter .error")`)
-	if apps := cluster.Must(l.server, api.ListApps, api.ListAppsRequest{}).Items; len(apps) > 0 {
+	if apps := testfleet.Must(l.server, api.ListApps, api.ListAppsRequest{}).Items; len(apps) > 0 {
 		l.t.Fatalf("apps after the review = %+v, want none", apps)
 	}
 	l.Click("Deploy to 1 node")

@@ -8,7 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/browser"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -27,7 +27,7 @@ func newFleetWithShopApp(t *testing.T) (*fleet, *browser.Browser) {
 		f.deploy("shop", "web", `services: {web: {image: "`+shopImage+`"}}`)
 		f.powerOffDuringRestart("web-3", "shop")
 	})
-	return f, browser.New(t, serveOnLoopback(t, f.Cluster))
+	return f, browser.New(t, serveOnLoopback(t, f.Fleet))
 }
 
 // openConsoleWithShopApp is like newFleetWithShopApp, but opens path as an
@@ -55,7 +55,7 @@ func TestLogsOfSeveralNodesAreMerged(t *testing.T) {
 
 func TestRevokingTokenClosesStreams(t *testing.T) {
 	f, b := newFleetWithShopApp(t)
-	token := simcluster.Must(f.Cluster, api.CreateOperatorToken,
+	token := simfleet.Must(f.Fleet, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: "guest", Scope: api.ScopeRead})
 	b.Open("/apps/shop/logs")
 	signIn(b, token.Token)
@@ -63,7 +63,7 @@ func TestRevokingTokenClosesStreams(t *testing.T) {
 	b.WaitForText("#log-lines", "before revocation")
 
 	b.Allow("status of 401", "/logs/stream")
-	simcluster.Must(f.Cluster, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{Token: token.ID})
+	simfleet.Must(f.Fleet, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{Token: token.ID})
 	b.WaitForText("#connection-banner a", "Sign in again")
 	b.WaitForText("#log-lines", "signed out")
 	f.machines["web-1"].docker.Print(shopImage, "after revocation")
@@ -105,7 +105,7 @@ func TestLiveUpdatesPreserveInput(t *testing.T) {
 		const state = `JSON.stringify([scrollY, document.activeElement.outerHTML, document.activeElement.value,
 			document.activeElement.selectionStart, $$("[data-select]:checked").map((box) => box.value)])`
 		before := browser.Eval[string](b, state)
-		simcluster.Must(f.Cluster, api.UpdateNode, req)
+		simfleet.Must(f.Fleet, api.UpdateNode, req)
 		b.WaitForText("main", text)
 		if after := browser.Eval[string](b, state); after != before {
 			t.Errorf("state after showing %s = %.300s, want %.300s", text, after, before)

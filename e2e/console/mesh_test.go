@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // fakeMesh is the state of a machine's simulated WireGuard interface.
@@ -61,7 +61,7 @@ func (m fakeMeshTransport) report(doc api.PeersDocument) api.MeshReport {
 	}
 	for _, p := range doc.Peers {
 		status := api.MeshPeerStatus{NodeID: p.NodeID, State: api.PeerConnected}
-		if seed := simcluster.JitterSeed(p.NodeID); p.Endpoint == "" {
+		if seed := simfleet.JitterSeed(p.NodeID); p.Endpoint == "" {
 			status.Endpoint = fmt.Sprintf("198.51.100.%d:%d", 1+seed%250, 40000+seed%9999)
 		}
 		report.Peers = append(report.Peers, status)
@@ -79,6 +79,6 @@ func (s *showcase) enableMesh() {
 		if m.name == "web-3" {
 			settings.Gateway, settings.Endpoint = true, "203.0.113.7"
 		}
-		simcluster.Must(s.Cluster, api.PutNodeMesh, api.PutNodeMeshRequest{Node: m.name, MeshSettings: settings})
+		simfleet.Must(s.Fleet, api.PutNodeMesh, api.PutNodeMeshRequest{Node: m.name, MeshSettings: settings})
 	}
 }

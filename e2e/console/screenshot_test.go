@@ -12,7 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/e2e/harness/browser"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -233,12 +233,12 @@ func TestScenes(t *testing.T) {
 		}
 	}
 	t.Run("empty", func(t *testing.T) {
-		sc := simcluster.New(t)
-		sc.StartServer()
-		b := browser.New(t, serveOnLoopback(t, sc))
+		sim := simfleet.New(t)
+		sim.StartServer()
+		b := browser.New(t, serveOnLoopback(t, sim))
 		show(b, scene{"sign-in", "/sign-in", nil}, scene{"sign-in-link", "/sign-in/link", nil})
 		b.Open("/")
-		signIn(b, sc.Token)
+		signIn(b, sim.Token)
 		show(b, scene{"overview-empty", "/", nil}, scene{"nodes-empty", "/nodes", nil},
 			scene{"routes-empty", "/routes", nil}, scene{"databases-empty", "/databases", nil},
 			scene{"builds-empty", "/builds", nil}, scene{"upgrades-empty", "/upgrades", nil},
@@ -246,7 +246,7 @@ func TestScenes(t *testing.T) {
 	})
 	t.Run("populated", func(t *testing.T) {
 		s := newShowcase(t)
-		b := browser.New(t, serveOnLoopback(t, s.Cluster))
+		b := browser.New(t, serveOnLoopback(t, s.Fleet))
 		b.Allow("/nodes/missing")
 		b.Open("/")
 		signIn(b, s.Token)

@@ -7,7 +7,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
 	"github.com/beckon-fleet/beckon/e2e/harness/gitserver"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 const (
@@ -36,7 +36,7 @@ func (f *fleet) startBuild(app string, repo *gitserver.Repo, subject string) (st
 	})
 	req := api.DeployAppRequest{App: app}
 	req.Node, req.Git = "ops-1", &api.ComposeSource{GitSource: api.GitSource{URL: repo.URL, Ref: "main"}}
-	id := simcluster.Must(f.Cluster, api.DeployApp, req).Build.ID
+	id := simfleet.Must(f.Fleet, api.DeployApp, req).Build.ID
 	task := f.builder.Next(f.T)
 	task.Log(buildLogStart)
 	return id, task
@@ -44,11 +44,11 @@ func (f *fleet) startBuild(app string, repo *gitserver.Repo, subject string) (st
 
 // addBuilds runs in real time, because the git server uses real sockets.
 func (s *showcase) addBuilds() {
-	simcluster.Must(s.Cluster, api.PutNodeBuilder, api.PutNodeBuilderRequest{
+	simfleet.Must(s.Fleet, api.PutNodeBuilder, api.PutNodeBuilderRequest{
 		Node: "ops-1", BuilderSettings: api.BuilderSettings{Enabled: true, MaxConcurrent: 2, MemBytes: 2 << 30},
 	})
 	git := gitserver.Start(s.T)
-	awaitEnd := func(id string) { simcluster.Must(s.Cluster, api.GetBuild, api.BuildRequest{ID: id, Wait: 30}) }
+	awaitEnd := func(id string) { simfleet.Must(s.Fleet, api.GetBuild, api.BuildRequest{ID: id, Wait: 30}) }
 
 	var task *fakebuilder.Task
 	docs := git.Repo("example/docs")
@@ -62,13 +62,13 @@ func (s *showcase) addBuilds() {
 	awaitEnd(s.builds.failed)
 	s.builds.running, _ = s.startBuild("blog", git.Repo("example/blog"), "Publish the autumn catalog")
 
-	simcluster.Must(s.Cluster, api.PutWebhook, api.PutWebhookRequest{App: "docs", Secret: "example-webhook-secret"})
+	simfleet.Must(s.Fleet, api.PutWebhook, api.PutWebhookRequest{App: "docs", Secret: "example-webhook-secret"})
 	hostKey := "git.example.com ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + strings.Repeat("B", 43)
 	for _, req := range []api.PutGitCredentialRequest{
 		{URL: "https://github.com/example", Password: "example-token"},
 		{URL: "git@git.example.com:finance/payroll.git", KnownHosts: hostKey, Apps: []string{"payroll"}},
 	} {
-		simcluster.Must(s.Cluster, api.PutGitCredential, req)
+		simfleet.Must(s.Fleet, api.PutGitCredential, req)
 	}
-	fakebuilder.Push(s.T, http.DefaultClient, serveOnLoopback(s.T, s.Cluster), s.Token, "shop/web", "2.4.0")
+	fakebuilder.Push(s.T, http.DefaultClient, serveOnLoopback(s.T, s.Fleet), s.Token, "shop/web", "2.4.0")
 }

@@ -7,14 +7,14 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakekube"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // addClusters connects a healthy cluster, a stale one with a narrow scope and one that
 // awaits approval. They report until the test ends. It requires real time.
 func (s *showcase) addClusters() {
 	join := func(name, env string, approve bool) *fakekube.Agent {
-		a := fakekube.Join(s.T, simcluster.Must(s.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		a := fakekube.Join(s.T, simfleet.Must(s.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 			Name: name, Labels: api.Labels{"env": env}, AutoApprove: approve, Kubernetes: &api.KubernetesInstall{},
 		}), s.DialFromAgent)
 		a.Resources = fakekube.Sample()
@@ -28,7 +28,7 @@ func (s *showcase) addClusters() {
 		{Cluster: "k8s-prod", Pause: []api.Collector{api.CollectorVolumeClaims}, ExcludeNamespaces: []string{"hr"}},
 		{Cluster: "k8s-lab", Tier: new(api.KubeTierInfrastructure)},
 	} {
-		simcluster.Must(s.Cluster, api.UpdateCluster, req)
+		simfleet.Must(s.Fleet, api.UpdateCluster, req)
 	}
 	t := s.T
 	var reporters sync.WaitGroup

@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 )
 
@@ -73,7 +73,7 @@ func newShowcase(t *testing.T) *showcase {
 	s := &showcase{}
 	newFleet(t, 2*time.Hour, func(f *fleet) {
 		s.fleet = f
-		f.Token = simcluster.Must(f.Cluster, api.CreateOperatorToken,
+		f.Token = simfleet.Must(f.Fleet, api.CreateOperatorToken,
 			api.CreateOperatorTokenRequest{Name: "maria", Scope: api.ScopeAdmin}).Token
 		for _, m := range showcaseMachines {
 			if m.role == "store" || m.name == "ops-1" || m.name == "web-3" {
@@ -92,10 +92,10 @@ func newShowcase(t *testing.T) *showcase {
 	})
 	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(webhook.Close)
-	simcluster.Must(s.Cluster, api.PutAlertChannel, api.PutAlertChannelRequest{
+	simfleet.Must(s.Fleet, api.PutAlertChannel, api.PutAlertChannelRequest{
 		Name: "on-call", URL: "generic+" + webhook.URL,
 	})
-	simcluster.Must(s.Cluster, api.TestAlertChannel, api.AlertChannelRequest{Name: "on-call"})
+	simfleet.Must(s.Fleet, api.TestAlertChannel, api.AlertChannelRequest{Name: "on-call"})
 	s.addBuilds()
 	s.addClusters()
 	return s
@@ -104,7 +104,7 @@ func newShowcase(t *testing.T) *showcase {
 func (s *showcase) addWithIngress(m machine) {
 	m.internalCA, _ = testcert.New(s.T, "Caddy Local Authority", time.Now().AddDate(10, 0, 0))
 	s.add(m)
-	simcluster.Must(s.Cluster, api.PutNodeIngress, api.PutNodeIngressRequest{
+	simfleet.Must(s.Fleet, api.PutNodeIngress, api.PutNodeIngressRequest{
 		Node: m.name, IngressSettings: api.IngressSettings{Enabled: true, ACMEEmail: "ops@example.com"},
 	})
 }
@@ -112,7 +112,7 @@ func (s *showcase) addWithIngress(m machine) {
 func (s *showcase) addCertificates() {
 	for name, days := range map[string]int{"partners": 200, "staging": 9} {
 		cert, key := testcert.New(s.T, "Example CA", time.Now().AddDate(0, 0, days), "*."+name+".example.com")
-		simcluster.Must(s.Cluster, api.PutCertificate,
+		simfleet.Must(s.Fleet, api.PutCertificate,
 			api.PutCertificateRequest{Name: name, Certificate: cert, PrivateKey: key})
 	}
 }
@@ -124,23 +124,23 @@ func (s *showcase) addCredentials() {
 		{Name: "help-desk", Scope: api.ScopeOperate, ExpiresInS: new(30 * day)},
 		{Name: "prometheus", Scope: api.ScopeRead},
 	} {
-		simcluster.Must(s.Cluster, api.CreateOperatorToken, req)
+		simfleet.Must(s.Fleet, api.CreateOperatorToken, req)
 	}
 	stores := api.NodeSelector{Labels: api.Labels{"role": "store"}}
 	for _, req := range []api.SetSecretRequest{
 		{Secret: "payments", Values: map[string]string{"API_KEY": "a", "WEBHOOK_SECRET": "b"}, NodeSelector: &stores},
 		{Secret: "smtp", Values: map[string]string{"SMTP_PASSWORD": "c"}, AllowedApps: &[]string{"grafana"}},
 	} {
-		simcluster.Must(s.Cluster, api.SetSecret, req)
+		simfleet.Must(s.Fleet, api.SetSecret, req)
 	}
 	key := "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI" + strings.Repeat("B", 42)
 	for _, req := range []api.CreateGrantRequest{
 		{User: "support", Key: key + "a maria@laptop", NodeSelector: stores, ExpiresInS: 7 * day},
 		{User: "postgres", Key: key + "b kenji@desktop", NodeSelector: api.NodeSelector{Nodes: []string{"db-1"}}},
 	} {
-		simcluster.Must(s.Cluster, api.CreateGrant, req)
+		simfleet.Must(s.Fleet, api.CreateGrant, req)
 	}
-	simcluster.Must(s.Cluster, api.PutRegistryLogin, api.PutRegistryLoginRequest{
+	simfleet.Must(s.Fleet, api.PutRegistryLogin, api.PutRegistryLoginRequest{
 		Host: "registry.example.com", Username: "deploy", Password: "example-password",
 	})
 }
@@ -168,10 +168,10 @@ volumes: {data: {}}`)
 	time.Sleep(7 * time.Minute)
 	s.powerOn("web-1")
 	time.Sleep(10 * time.Minute)
-	simcluster.Must(s.Cluster, api.SendCommand, api.SendCommandRequest{
+	simfleet.Must(s.Fleet, api.SendCommand, api.SendCommandRequest{
 		Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte("{}"),
 	})
-	s.batchID = simcluster.Must(s.Cluster, api.RestartApp, api.ChangeAppRequest{App: "checkout"}).Batch.ID
+	s.batchID = simfleet.Must(s.Fleet, api.RestartApp, api.ChangeAppRequest{App: "checkout"}).Batch.ID
 	time.Sleep(10 * time.Minute)
 
 	const brokenImage = "example/checkout:5.2"
@@ -192,16 +192,16 @@ volumes: {data: {}}`)
 // addDatabases takes five minutes.
 func (s *showcase) addDatabases() {
 	for name, storage := range map[string]int64{"catalog": 0, "analytics": fakedb.UsedBytes, "legacy": 0} {
-		simcluster.Must(s.Cluster, api.CreateDatabase, api.CreateDatabaseRequest{
+		simfleet.Must(s.Fleet, api.CreateDatabase, api.CreateDatabaseRequest{
 			Name: name, Node: "db-1", StorageBytes: storage, AllowedApps: []string{"search", "shop"},
 		})
 	}
 	time.Sleep(time.Minute)
 	catalog := api.DatabaseActionRequest{Database: "catalog"}
-	s.backupID = simcluster.Must(s.Cluster, api.BackupDatabase, catalog).BackupID
+	s.backupID = simfleet.Must(s.Fleet, api.BackupDatabase, catalog).BackupID
 	s.deploy("search", "database", `services: {api: {image: "example/search:1.4", x-beckon: {databases: [catalog]}}}`)
 
-	volume := simcluster.Must(s.Cluster, api.ListVolumes, api.ListVolumesRequest{App: "grafana"}).Items[0]
+	volume := simfleet.Must(s.Fleet, api.ListVolumes, api.ListVolumesRequest{App: "grafana"}).Items[0]
 	hourly := api.BackupPolicy{Cron: "@hourly"}
 	often := api.BackupPolicy{Cron: "*/30 * * * *", Verify: true}
 	for _, req := range []api.PutBackupScheduleRequest{
@@ -209,12 +209,12 @@ func (s *showcase) addDatabases() {
 		{Name: "dashboards", VolumeID: volume.ID, BackupPolicy: often},
 		{Name: "server", Server: true, Passphrase: "example passphrase", BackupPolicy: hourly},
 	} {
-		simcluster.Must(s.Cluster, api.PutBackupSchedule, req)
+		simfleet.Must(s.Fleet, api.PutBackupSchedule, req)
 	}
-	simcluster.Must(s.Cluster, api.DeleteDatabase, api.DeleteDatabaseRequest{
+	simfleet.Must(s.Fleet, api.DeleteDatabase, api.DeleteDatabaseRequest{
 		DatabaseActionRequest: api.DatabaseActionRequest{Database: "legacy"},
 	})
-	s.operationID = simcluster.Must(s.Cluster, api.ImportDatabase, api.ImportDatabaseRequest{
+	s.operationID = simfleet.Must(s.Fleet, api.ImportDatabase, api.ImportDatabaseRequest{
 		DatabaseActionRequest: catalog, URL: fakedb.InvalidDumpURL,
 	}).ID
 	time.Sleep(2 * time.Minute)

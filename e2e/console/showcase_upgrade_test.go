@@ -7,7 +7,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 func (s *showcase) addRelease(version string) {
@@ -30,7 +30,7 @@ func (s *showcase) upgradeAgents() {
 	const version = "1.4.0"
 	defer func(end time.Time) { time.Sleep(time.Until(end)) }(time.Now().Add(10 * time.Minute))
 	start := func(role string) string {
-		return simcluster.Must(s.Cluster, api.UpgradeAgents, api.UpgradeAgentsRequest{
+		return simfleet.Must(s.Fleet, api.UpgradeAgents, api.UpgradeAgentsRequest{
 			Version: version, NodeSelector: api.NodeSelector{Labels: api.Labels{"role": role}},
 		}).Rollout.ID
 	}

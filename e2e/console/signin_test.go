@@ -13,26 +13,26 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/browser"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/oidcprovider"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 func TestSignInLinkWorksOnce(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	c := suite.NewCluster(t)
-	c.Start("")
-	cmd := exec.Command(filepath.Join(c.BinDir, "beckon"), "console")
-	cmd.Env = proc.Environ("BECKON_URL="+c.URL, "BECKON_TOKEN="+c.Token)
+	f := suite.NewFleet(t)
+	f.Start("")
+	cmd := exec.Command(filepath.Join(f.BinDir, "beckon"), "console")
+	cmd.Env = proc.Environ("BECKON_URL="+f.URL, "BECKON_TOKEN="+f.Token)
 	out, err := cmd.Output()
-	link, ok := strings.CutPrefix(strings.TrimSpace(string(out)), c.URL)
+	link, ok := strings.CutPrefix(strings.TrimSpace(string(out)), f.URL)
 	if err != nil || !ok {
-		t.Fatalf("beckon console = %q, %v; want a link to %s", out, err, c.URL)
+		t.Fatalf("beckon console = %q, %v; want a link to %s", out, err, f.URL)
 	}
 
-	b := browser.New(t, c.URL)
+	b := browser.New(t, f.URL)
 	b.Open(link)
 	b.Click("Continue")
 	waitUntilLive(b)
@@ -53,12 +53,12 @@ func TestSignInLinkWorksOnce(t *testing.T) {
 
 func TestSignInWithOIDC(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	c := suite.NewCluster(t)
+	f := suite.NewFleet(t)
 	// Another host name makes the provider's redirect cross-site, as in production.
-	origin := strings.Replace(c.URL, "127.0.0.1", "console.localhost", 1)
+	origin := strings.Replace(f.URL, "127.0.0.1", "console.localhost", 1)
 	provider := oidcprovider.Start(t, origin)
-	c.Env = provider.ServerEnv("read")
-	c.Start("")
+	f.Env = provider.ServerEnv("read")
+	f.Start("")
 	b := browser.New(t, origin)
 	b.Allow(provider.Issuer, "status of 403")
 	signInAs := func(user string) {
@@ -82,22 +82,22 @@ func TestSignInWithOIDC(t *testing.T) {
 
 func TestBehindTLSProxy(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	c := suite.NewCluster(t)
+	f := suite.NewFleet(t)
 	// Like nginx by default, this proxy replaces Host and adds no forwarding headers.
 	proxy := httptest.NewUnstartedServer(&httputil.ReverseProxy{
-		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: c.OperatorAddr}) },
+		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: f.OperatorAddr}) },
 		ErrorLog: log.New(io.Discard, "", 0),
 	})
 	proxy.EnableHTTP2, proxy.Config.ErrorLog = true, log.New(io.Discard, "", 0)
 	proxy.StartTLS()
 	t.Cleanup(proxy.Close)
 	origin := strings.Replace(proxy.URL, "127.0.0.1", "beckon.test", 1)
-	c.Flags = []string{"--public-url", origin}
-	c.Start("")
+	f.Flags = []string{"--public-url", origin}
+	f.Start("")
 
 	b := browser.New(t, origin)
 	b.Open("/tokens")
-	signIn(b, c.Token)
+	signIn(b, f.Token)
 	b.Click("Create token")
 	b.Fill("#dialog [name=name]", "from-browser")
 	b.Click("Show curl")
@@ -107,6 +107,6 @@ func TestBehindTLSProxy(t *testing.T) {
 	b.Click("Close")
 	b.WaitForText("td", "from-browser")
 
-	cluster.Must(c, api.CreateOperatorToken, api.CreateOperatorTokenRequest{Name: "from-api", Scope: api.ScopeRead})
+	testfleet.Must(f, api.CreateOperatorToken, api.CreateOperatorTokenRequest{Name: "from-api", Scope: api.ScopeRead})
 	b.WaitForText("td", "from-api")
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/browser"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -26,7 +26,7 @@ func TestImportAndExport(t *testing.T) {
 	f := newFleet(t, 2*time.Minute, func(f *fleet) {
 		f.add(machine{name: "db-1", site: "berlin", role: "database", cores: 2, cpu: 0.5, memory: 0.5, disk: 0.5})
 		f.waitForUsage()
-		simcluster.Must(f.Cluster, api.CreateDatabase, api.CreateDatabaseRequest{Name: "orders"})
+		simfleet.Must(f.Fleet, api.CreateDatabase, api.CreateDatabaseRequest{Name: "orders"})
 	})
 	var dump strings.Builder
 	for i := 0; dump.Len() < 3*api.TransferChunkBytes; i++ {
@@ -37,7 +37,7 @@ func TestImportAndExport(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	server, _ := url.Parse(serveOnLoopback(t, f.Cluster))
+	server, _ := url.Parse(serveOnLoopback(t, f.Fleet))
 	proxy := httputil.NewSingleHostReverseProxy(server)
 	var chunks atomic.Int32
 	front := httptest.NewServer(http.MaxBytesHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -70,7 +70,7 @@ func TestImportAndExport(t *testing.T) {
 	b.Click("Export")
 	b.ClickOn("#dialog .primary")
 	b.WaitForText("main .actions", "Download")
-	taken := simcluster.Must(f.Cluster, api.ListBackups, api.ListBackupsRequest{}).Items[0].CreatedAt
+	taken := simfleet.Must(f.Fleet, api.ListBackups, api.ListBackupsRequest{}).Items[0].CreatedAt
 	if got := b.Download("Download", taken.Format("orders-20060102-150405.dump")); got != dump.String() {
 		t.Errorf("downloaded %d bytes that differ from the %d uploaded", len(got), dump.Len())
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/browser"
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -26,7 +26,7 @@ func TestUploadAndUpgrade(t *testing.T) {
 		f.add(machine{name: "web-2", site: "berlin", role: "web", cores: 1})
 		f.add(machine{name: "db-1", site: "berlin", role: "database", cores: 1, noUpgrades: true})
 	})
-	b := browser.New(t, serveOnLoopback(t, f.Cluster))
+	b := browser.New(t, serveOnLoopback(t, f.Fleet))
 	b.Allow("/actions/release/upload")
 	b.Open("/nodes")
 	signIn(b, f.Token)
@@ -53,7 +53,7 @@ func TestUploadAndUpgrade(t *testing.T) {
 	b.ClickOn("#dialog .primary")
 	b.WaitForText("[data-preview]", "Upgrade to 1.4.0: 2 nodes")
 	b.WaitForText("[data-preview]", "Skip db-1")
-	if rollouts := simcluster.Must(f.Cluster, api.ListRollouts, api.ListRolloutsRequest{}).Items; len(rollouts) > 0 {
+	if rollouts := simfleet.Must(f.Fleet, api.ListRollouts, api.ListRolloutsRequest{}).Items; len(rollouts) > 0 {
 		t.Fatalf("rollouts before confirming = %+v, want none", rollouts)
 	}
 	b.ClickOn("#dialog .primary")

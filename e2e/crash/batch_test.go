@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -26,7 +26,7 @@ var batchCrashPoints = []crashPoint{
 // batchFixture runs batches against an app on two nodes.
 type batchFixture struct {
 	fixture
-	nodes   []*cluster.Node
+	nodes   []*testfleet.Node
 	batches int
 	table   *resultTable
 }
@@ -37,7 +37,7 @@ type batchFixture struct {
 func testBatchCrashes(t *testing.T, table *resultTable) {
 	f := batchFixture{table: table, fixture: fixture{variant: "batch", newRuntime: newProcessRuntime}}
 	f.start(t)
-	f.nodes = []*cluster.Node{f.node, f.cluster.Join("web-2")}
+	f.nodes = []*testfleet.Node{f.node, f.fleet.Join("web-2")}
 	f.nodes[1].Start("")
 	f.deploy()
 
@@ -50,26 +50,26 @@ func testBatchCrashes(t *testing.T, table *resultTable) {
 	f.waitForBatch("the paused batch", paused, api.BatchPaused, 1, map[api.State]int{api.Failed: 1})
 	f.testResume(paused)
 	f.testCancel()
-	expectEvents(t, "batches", f.cluster, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
+	expectEvents(t, "batches", f.fleet, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
 }
 
 // deploy deploys the app to both nodes and waits until it runs.
 func (f *batchFixture) deploy() {
 	f.wantEvents = map[string][]string{"": {"app_stored"}}
-	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
+	f.app = testfleet.Must(f.fleet, api.PutApp, api.PutAppRequest{
 		App: "web",
 		AppDefinition: api.AppDefinition{
 			SingleService: f.spec,
 			// Limit the app to two nodes, so that it is not deployed to the third node
 			// that joins later.
-			Placement: api.Placement{Labels: cluster.Labels, Count: 2},
+			Placement: api.Placement{Labels: testfleet.Labels, Count: 2},
 			Rollout:   api.RolloutPolicy{Canary: new(0), MaxParallel: "100%"},
 		},
 	}).App
-	res := cluster.Must(f.cluster, api.DeployApp, api.DeployAppRequest{App: "web"})
+	res := testfleet.Must(f.fleet, api.DeployApp, api.DeployAppRequest{App: "web"})
 	f.wantEvents[res.Rollout.ID] = []string{"rollout_started", "rollout_completed"}
 	wait.For(f.t, "both deployments", func() error {
-		for _, d := range cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
+		for _, d := range testfleet.Must(f.fleet, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
 			if d.State != api.DeploymentRunning {
 				return fmt.Errorf("%s: %s", d.State, d.Message)
 			}
@@ -83,7 +83,7 @@ func (f *batchFixture) deploy() {
 // restartBatch returns a request to restart an app on one node at a time.
 func restartBatch(app api.App) api.CreateBatchRequest {
 	return api.CreateBatchRequest{
-		WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, Labels: cluster.Labels, MaxParallel: 1,
+		WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, Labels: testfleet.Labels, MaxParallel: 1,
 		Kind: api.Restart.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": %q}`, app.ID, app.Name),
 	}
 }
@@ -95,10 +95,10 @@ func (f *batchFixture) createBatchWithCrash(point crashPoint, req api.CreateBatc
 	f.crash = point
 	f.batches++
 	f.crashAndRetry(func() error {
-		_, err := cluster.Call(f.cluster, api.CreateBatch, req)
+		_, err := testfleet.Call(f.fleet, api.CreateBatch, req)
 		return err
 	})
-	all := cluster.Must(f.cluster, api.ListBatches, api.ListBatchesRequest{}).Items
+	all := testfleet.Must(f.fleet, api.ListBatches, api.ListBatchesRequest{}).Items
 	if len(all) != f.batches {
 		f.t.Fatalf("%s: got %d batches, want %d", f.label(), len(all), f.batches)
 	}
@@ -109,8 +109,8 @@ func (f *batchFixture) createBatchWithCrash(point crashPoint, req api.CreateBatc
 // exited processes and sends the request again.
 func (f *batchFixture) crashAndRetry(request func() error) {
 	f.t.Helper()
-	first := triggerCrash(f.t, f.crash, f.cluster, f.node, request)
-	restartExited(f.cluster, f.nodes...)
+	first := triggerCrash(f.t, f.crash, f.fleet, f.node, request)
+	restartExited(f.fleet, f.nodes...)
 	if err := request(); err != nil && !errors.Is(err, api.Conflict) {
 		f.t.Errorf("%s: retry failed: %v (first attempt: %v)", f.label(), err, first)
 	}
@@ -123,14 +123,14 @@ func (f *batchFixture) waitForBatch(
 ) {
 	f.t.Helper()
 	wait.For(f.t, what, func() error {
-		b := cluster.Must(f.cluster, api.GetBatch, api.BatchRequest{ID: id})
+		b := testfleet.Must(f.fleet, api.GetBatch, api.BatchRequest{ID: id})
 		if b.State != state || b.Waiting != waiting || !maps.Equal(b.Commands, commands) {
 			return fmt.Errorf("%s: batch is %+v", f.label(), b)
 		}
 		return nil
 	})
 	if wantEvents != nil {
-		expectEvents(f.t, f.label(), f.cluster, api.ListEventsRequest{Subject: id}, map[string][]string{id: wantEvents})
+		expectEvents(f.t, f.label(), f.fleet, api.ListEventsRequest{Subject: id}, map[string][]string{id: wantEvents})
 	}
 }
 
@@ -140,7 +140,7 @@ func (f *batchFixture) testRestart(point crashPoint) {
 	id := f.createBatchWithCrash(point, restartBatch(f.app))
 	f.waitForBatch("the batch to finish", id, api.BatchDone, 0, map[api.State]int{api.Succeeded: 2},
 		"batch_created", "batch_done")
-	commands := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
+	commands := testfleet.Must(f.fleet, api.ListCommands, api.ListCommandsRequest{Batch: id}).Items
 	second, first := commands[0], commands[1]
 	if second.NodeID == first.NodeID || second.CreatedAt.Before(*first.EndedAt) {
 		f.t.Errorf("%s: second command is for %s, created at %v; want a node other than %s and a time after %v",
@@ -178,11 +178,11 @@ func (f *batchFixture) testPauseOnFailure() (id string) {
 func (f *batchFixture) testResume(id string) {
 	resume := api.ChangeBatchRequest{WriteOptions: api.WriteOptions{IdempotencyKey: rand.Text()}, ID: id}
 	sendResume := func() error {
-		_, err := cluster.Call(f.cluster, api.ResumeBatch, resume)
+		_, err := testfleet.Call(f.fleet, api.ResumeBatch, resume)
 		return err
 	}
 	start := time.Now()
-	late := f.cluster.Join("web-3")
+	late := f.fleet.Join("web-3")
 	for _, n := range f.nodes {
 		n.Process.Kill()
 	}
@@ -208,14 +208,14 @@ func (f *batchFixture) testCancel() {
 	for _, n := range f.nodes {
 		n.Process.Kill()
 	}
-	b := cluster.Must(f.cluster, api.CreateBatch, restartBatch(f.app))
+	b := testfleet.Must(f.fleet, api.CreateBatch, restartBatch(f.app))
 	f.crashAndRetry(func() error {
-		_, err := cluster.Call(f.cluster, api.CancelBatch, api.ChangeBatchRequest{ID: b.ID})
+		_, err := testfleet.Call(f.fleet, api.CancelBatch, api.ChangeBatchRequest{ID: b.ID})
 		return err
 	})
 	f.waitForBatch("the batch to be canceled", b.ID, api.BatchCanceled, 2,
 		map[api.State]int{api.Canceled: 1}, "batch_created", "batch_canceled")
-	for _, c := range cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{Batch: b.ID}).Items {
+	for _, c := range testfleet.Must(f.fleet, api.ListCommands, api.ListCommandsRequest{Batch: b.ID}).Items {
 		f.wantEvents[c.ID] = []string{"command_queued", "command_canceled"}
 	}
 	f.addRow(start, "cancel", api.BatchCanceled, "")

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -57,32 +57,32 @@ var replacementEvents = map[string]int{"create": 1, "start": 1, "die": 1, "destr
 // the deployment state it must leave.
 type operation struct {
 	name               string
-	send               func(c *cluster.Cluster, w api.WriteOptions, app string) error
+	send               func(fleet *testfleet.Fleet, w api.WriteOptions, app string) error
 	wantInstanceEvents map[string]int
 	wantState          api.DeploymentState
 }
 
 func changeAppSender[Res any](
 	e api.Endpoint[api.ChangeAppRequest, Res],
-) func(*cluster.Cluster, api.WriteOptions, string) error {
-	return func(c *cluster.Cluster, w api.WriteOptions, app string) error {
-		_, err := cluster.Call(c, e, api.ChangeAppRequest{WriteOptions: w, App: app})
+) func(*testfleet.Fleet, api.WriteOptions, string) error {
+	return func(fleet *testfleet.Fleet, w api.WriteOptions, app string) error {
+		_, err := testfleet.Call(fleet, e, api.ChangeAppRequest{WriteOptions: w, App: app})
 		return err
 	}
 }
 
-func deploy(c *cluster.Cluster, w api.WriteOptions, app string) error {
-	_, err := cluster.Call(c, api.DeployApp, api.DeployAppRequest{WriteOptions: w, App: app})
+func deploy(fleet *testfleet.Fleet, w api.WriteOptions, app string) error {
+	_, err := testfleet.Call(fleet, api.DeployApp, api.DeployAppRequest{WriteOptions: w, App: app})
 	return err
 }
 
-func remove(c *cluster.Cluster, w api.WriteOptions, app string) error {
-	_, err := cluster.Call(c, api.DeleteApp, api.DeleteAppRequest{WriteOptions: w, App: app})
+func remove(fleet *testfleet.Fleet, w api.WriteOptions, app string) error {
+	_, err := testfleet.Call(fleet, api.DeleteApp, api.DeleteAppRequest{WriteOptions: w, App: app})
 	return err
 }
 
-func rollBack(c *cluster.Cluster, w api.WriteOptions, app string) error {
-	_, err := cluster.Call(c, api.RollbackApp, api.RollbackAppRequest{WriteOptions: w, App: app, Revision: 1})
+func rollBack(fleet *testfleet.Fleet, w api.WriteOptions, app string) error {
+	_, err := testfleet.Call(fleet, api.RollbackApp, api.RollbackAppRequest{WriteOptions: w, App: app, Revision: 1})
 	return err
 }
 
@@ -135,8 +135,8 @@ type fixture struct {
 	newRuntime func(*testing.T, *fixture) appRuntime
 
 	t       *testing.T
-	cluster *cluster.Cluster
-	node    *cluster.Node
+	fleet   *testfleet.Fleet
+	node    *testfleet.Node
 	runtime appRuntime
 	spec    api.SingleService // set by newRuntime
 
@@ -155,13 +155,13 @@ type appRuntime interface {
 }
 
 func (f *fixture) start(t *testing.T) {
-	f.t, f.cluster = t, suite.NewCluster(t)
-	f.cluster.Start("")
-	f.node = f.cluster.Join("web-1")
+	f.t, f.fleet = t, suite.NewFleet(t)
+	f.fleet.Start("")
+	f.node = f.fleet.Join("web-1")
 	t.Cleanup(func() {
 		f.node.Process.Kill()
 		if t.Failed() {
-			t.Log(f.cluster.Logs())
+			t.Log(f.fleet.Logs())
 		}
 	})
 	f.node.Start("")
@@ -186,12 +186,12 @@ func (f *fixture) runOperations(point crashPoint, table *resultTable) {
 		table.add(f.runOperation(op))
 	}
 	f.wantEvents[""] = []string{"app_stored", "app_stored", "app_rolled_back", "app_removed"}
-	expectEvents(f.t, f.label(), f.cluster, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
+	expectEvents(f.t, f.label(), f.fleet, api.ListEventsRequest{App: f.app.ID}, f.wantEvents)
 }
 
 // expectRollouts verifies that retries started no additional rollouts.
 func (f *fixture) expectRollouts() {
-	rollouts := cluster.Must(f.cluster, api.ListRollouts, api.ListRolloutsRequest{App: f.app.ID}).Items
+	rollouts := testfleet.Must(f.fleet, api.ListRollouts, api.ListRolloutsRequest{App: f.app.ID}).Items
 	if len(rollouts) != 3 {
 		f.t.Errorf("%s: got %d rollouts, want one each for deploy, update and rollback", f.label(), len(rollouts))
 	}
@@ -203,7 +203,7 @@ func (f *fixture) expectRollouts() {
 // putApp creates or updates the app for the current crash point.
 func (f *fixture) putApp(spec api.SingleService) {
 	f.t.Helper()
-	f.app = cluster.Must(f.cluster, api.PutApp, api.PutAppRequest{
+	f.app = testfleet.Must(f.fleet, api.PutApp, api.PutAppRequest{
 		App:           strings.ReplaceAll(f.label(), " ", "-"),
 		AppDefinition: api.AppDefinition{SingleService: spec, Placement: api.Placement{Node: f.node.ID}},
 	}).App
@@ -218,7 +218,7 @@ func (f *fixture) runOperation(op operation) []string {
 	before := f.runtime.eventCounts()
 	write := api.WriteOptions{IdempotencyKey: rand.Text()}
 	firstErr := f.sendAndCrash(op, write)
-	if err := op.send(f.cluster, write, f.app.Name); err != nil && !errors.Is(err, api.Conflict) {
+	if err := op.send(f.fleet, write, f.app.Name); err != nil && !errors.Is(err, api.Conflict) {
 		f.t.Errorf("%s: %s: retry failed: %v (first attempt: %v)", f.label(), op.name, err, firstErr)
 	}
 	c := f.waitForCommand(op)
@@ -237,24 +237,24 @@ func (f *fixture) runOperation(op operation) []string {
 // sendAndCrash sends op, waits for the crash and restarts the exited processes.
 func (f *fixture) sendAndCrash(op operation, w api.WriteOptions) (sendErr error) {
 	f.t.Helper()
-	sendErr = triggerCrash(f.t, f.crash, f.cluster, f.node, func() error { return op.send(f.cluster, w, f.app.Name) })
+	sendErr = triggerCrash(f.t, f.crash, f.fleet, f.node, func() error { return op.send(f.fleet, w, f.app.Name) })
 	if f.killBoth {
 		f.node.Process.Kill()
-		f.cluster.ServerProcess.Kill()
+		f.fleet.ServerProcess.Kill()
 	}
-	restartExited(f.cluster, f.node)
+	restartExited(f.fleet, f.node)
 	return sendErr
 }
 
 // triggerCrash enables point, calls trigger and waits for the process to be
 // killed.
 func triggerCrash(
-	t *testing.T, point crashPoint, c *cluster.Cluster, n *cluster.Node, trigger func() error,
+	t *testing.T, point crashPoint, fleet *testfleet.Fleet, n *testfleet.Node, trigger func() error,
 ) (triggerErr error) {
 	t.Helper()
 	target, crashAt := n.Process, n.CrashAt
 	if point.process == "server" {
-		target, crashAt = c.ServerProcess, c.CrashAt
+		target, crashAt = fleet.ServerProcess, fleet.CrashAt
 	}
 	crashAt(point.name)
 	triggerErr = trigger()
@@ -266,9 +266,9 @@ func triggerCrash(
 }
 
 // restartExited starts the server and agents that are not running.
-func restartExited(c *cluster.Cluster, nodes ...*cluster.Node) {
-	if !c.ServerProcess.Running() {
-		c.Start("")
+func restartExited(fleet *testfleet.Fleet, nodes ...*testfleet.Node) {
+	if !fleet.ServerProcess.Running() {
+		fleet.Start("")
 	}
 	for _, n := range nodes {
 		if !n.Process.Running() {
@@ -283,7 +283,7 @@ func (f *fixture) waitForCommand(op operation) (c api.CommandStatus) {
 	f.t.Helper()
 	f.sent++
 	wait.For(f.t, op.name+" to finish", func() error {
-		all := cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{App: f.app.ID}).Items
+		all := testfleet.Must(f.fleet, api.ListCommands, api.ListCommandsRequest{App: f.app.ID}).Items
 		if len(all) != f.sent {
 			f.t.Fatalf("%s: %s: got %d commands, want %d: %+v", f.label(), op.name, len(all), f.sent, all)
 		}
@@ -323,7 +323,7 @@ func (f *fixture) expectInstanceEvents(op operation, before map[string]int) (eff
 // state and matches the node's actual instances.
 func (f *fixture) expectDeploymentState(op operation) {
 	f.t.Helper()
-	deployments := cluster.Must(f.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: f.app.ID}).Items
+	deployments := testfleet.Must(f.fleet, api.ListDeployments, api.ListDeploymentsRequest{App: f.app.ID}).Items
 	latest := deployments[0]
 	if latest.State != op.wantState || (len(latest.Instances) == 0) != (op.wantState == api.DeploymentRemoved) {
 		f.t.Fatalf("%s: %s: want the newest deployment to be %s, got %+v",
@@ -344,7 +344,7 @@ func (f *fixture) expectDeploymentState(op operation) {
 		for _, instance := range latest.Instances {
 			all = append(all, instance.ID)
 		}
-		app := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: f.app.ID})
+		app := testfleet.Must(f.fleet, api.GetApp, api.AppRequest{App: f.app.ID})
 		_, updated := app.Spec.Services[app.Name].Env["UPDATED"]
 		if app.Revision != latest.Revision || updated != (op.name == "update") {
 			f.t.Errorf("%s: %s: app %+v does not match deployed revision %d", f.label(), op.name, app, latest.Revision)
@@ -365,12 +365,12 @@ var successEvents = []string{"command_queued", "command_delivered", "command_ack
 // expectEvents compares the event kinds that match filter, grouped by subject,
 // with want.
 func expectEvents(
-	t *testing.T, label string, c *cluster.Cluster, filter api.ListEventsRequest, want map[string][]string,
+	t *testing.T, label string, fleet *testfleet.Fleet, filter api.ListEventsRequest, want map[string][]string,
 ) {
 	t.Helper()
 	filter.Limit = 200
 	got := map[string][]string{}
-	for _, e := range cluster.Must(c, api.ListEvents, filter).Items {
+	for _, e := range testfleet.Must(fleet, api.ListEvents, filter).Items {
 		got[e.Subject] = append(got[e.Subject], e.Kind)
 	}
 	if !reflect.DeepEqual(got, want) {

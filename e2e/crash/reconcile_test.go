@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/server"
 )
@@ -32,11 +32,11 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 	f.start(t)
 	deploy := func() string {
 		t.Helper()
-		d := cluster.Must(f.cluster, api.DeployApp, api.DeployAppRequest{
+		d := testfleet.Must(f.fleet, api.DeployApp, api.DeployAppRequest{
 			App: "web", AppDefinition: api.AppDefinition{SingleService: f.spec},
 		}).Items[0]
 		wait.For(t, "the deploy", func() error {
-			got := cluster.Must(f.cluster, api.GetDeployment, api.DeploymentRequest{ID: d.ID})
+			got := testfleet.Must(f.fleet, api.GetDeployment, api.DeploymentRequest{ID: d.ID})
 			if got.State != api.DeploymentRunning {
 				return fmt.Errorf("deployment is %s: %s", got.State, got.Message)
 			}
@@ -44,7 +44,7 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 		})
 		return d.ID
 	}
-	cfg := server.Config{DataDir: f.cluster.DataDir, Log: slog.New(slog.DiscardHandler)}
+	cfg := server.Config{DataDir: f.fleet.DataDir, Log: slog.New(slog.DiscardHandler)}
 	backedUp := deploy()
 	var backup bytes.Buffer
 	if _, err := server.Backup(t.Context(), cfg, &backup, ""); err != nil {
@@ -54,13 +54,13 @@ func TestReconcileSurvivesCrashes(t *testing.T) {
 	before := f.runtime.eventCounts()
 	for _, point := range reconcileCrashPoints {
 		f.node.Process.Kill()
-		f.cluster.Stop()
+		f.fleet.Stop()
 		_, err := server.Restore(t.Context(), cfg, bytes.NewReader(backup.Bytes()),
 			server.RestoreOptions{Replace: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.cluster.Start("")
+		f.fleet.Start("")
 		f.crashDuringReconcile(point)
 		f.expectReconciled(point, backedUp, orphan)
 		if got := f.runtime.eventCounts(); !maps.Equal(got, before) {
@@ -75,11 +75,11 @@ func (f *fixture) crashDuringReconcile(point crashPoint) {
 	f.t.Helper()
 	crashAt, start := f.node.CrashAt, f.node.Start
 	if point.process == "server" {
-		crashAt, start = f.cluster.CrashAt, f.cluster.Start
+		crashAt, start = f.fleet.CrashAt, f.fleet.Start
 	}
 	crashAt(point.name)
 	f.node.StartNoWait()
-	target := map[string]*proc.Process{"server": f.cluster.ServerProcess, "agent": f.node.Process}[point.process]
+	target := map[string]*proc.Process{"server": f.fleet.ServerProcess, "agent": f.node.Process}[point.process]
 	if code, err := target.Wait(wait.Timeout); err != nil || code != 137 {
 		f.t.Fatalf("%s did not crash at %s: exit code %d (error: %v)", point.process, point.name, code, err)
 	}
@@ -92,8 +92,8 @@ func (f *fixture) crashDuringReconcile(point crashPoint) {
 func (f *fixture) expectReconciled(point crashPoint, removed, orphan string) {
 	f.t.Helper()
 	wait.For(f.t, fmt.Sprintf("reconciliation after a crash at %v", point), func() error {
-		orphans := cluster.Must(f.cluster, api.ListOrphans, api.ListOrphansRequest{}).Items
-		deployment := cluster.Must(f.cluster, api.GetDeployment, api.DeploymentRequest{ID: removed})
+		orphans := testfleet.Must(f.fleet, api.ListOrphans, api.ListOrphansRequest{}).Items
+		deployment := testfleet.Must(f.fleet, api.GetDeployment, api.DeploymentRequest{ID: removed})
 		if len(orphans) != 1 || orphans[0].ID != orphan ||
 			orphans[0].State != api.DeploymentRunning || deployment.State != api.DeploymentRemoved {
 			return fmt.Errorf("deployment state = %s, orphans = %+v", deployment.State, orphans)
@@ -105,7 +105,7 @@ func (f *fixture) expectReconciled(point crashPoint, removed, orphan string) {
 		orphan:  {"orphan_found"},
 	} {
 		var got []string
-		for _, e := range cluster.Must(f.cluster, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {
+		for _, e := range testfleet.Must(f.fleet, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {
 			got = append(got, e.Kind)
 		}
 		if !slices.Equal(got, want) {

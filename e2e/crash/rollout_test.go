@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -26,10 +26,10 @@ func TestControllerSurvivesCrashes(t *testing.T) {
 	t.Parallel()
 	f := fixture{newRuntime: newProcessRuntime}
 	f.start(t)
-	f.cluster.Join("web-2").Start("")
-	f.cluster.Join("web-3").Start("")
+	f.fleet.Join("web-2").Start("")
+	f.fleet.Join("web-3").Start("")
 	wait.For(t, "all nodes to be online", func() error {
-		for _, n := range cluster.Must(f.cluster, api.ListNodes, api.ListNodesRequest{}).Items {
+		for _, n := range testfleet.Must(f.fleet, api.ListNodes, api.ListNodesRequest{}).Items {
 			if n.Presence != api.Online {
 				return fmt.Errorf("%s is offline", n.Name)
 			}
@@ -41,17 +41,17 @@ func TestControllerSurvivesCrashes(t *testing.T) {
 	crashAfter(&f, rolloutAdvanced, api.DeployApp, api.DeployAppRequest{
 		App: "web",
 		AppDefinition: api.AppDefinition{
-			SingleService: f.spec, Placement: api.Placement{Labels: cluster.Labels},
+			SingleService: f.spec, Placement: api.Placement{Labels: testfleet.Labels},
 			Rollout: api.RolloutPolicy{MaxParallel: "1", MinHealthyS: new(0)},
 		},
 	})
 	want := map[string][]string{"web-1": {"deploy"}, "web-2": {"deploy"}, "web-3": {"deploy"}}
 	f.expectSerialCommands(want, 3, 0)
-	r := cluster.Must(f.cluster, api.GetRollout, api.RolloutRequest{Rollout: "web"})
+	r := testfleet.Must(f.fleet, api.GetRollout, api.RolloutRequest{Rollout: "web"})
 	if r.State != api.RolloutCompleted || r.Batches != 3 || r.Counts[api.RolloutNodeSucceeded] != 3 {
 		t.Errorf("rollout = %+v, want it completed on 3 nodes in 3 batches", r)
 	}
-	expectEvents(t, f.label(), f.cluster, api.ListEventsRequest{Subject: r.ID},
+	expectEvents(t, f.label(), f.fleet, api.ListEventsRequest{Subject: r.ID},
 		map[string][]string{r.ID: {"rollout_started", "rollout_completed"}})
 
 	crashAfter(&f, nodesConverged, api.UpdateNode,
@@ -59,7 +59,7 @@ func TestControllerSurvivesCrashes(t *testing.T) {
 	want["web-2"] = []string{"deploy", "remove"}
 	f.expectSerialCommands(want, 3, 1)
 
-	crashAfter(&f, nodesConverged, api.UpdateNode, api.UpdateNodeRequest{Node: "web-2", SetLabels: cluster.Labels})
+	crashAfter(&f, nodesConverged, api.UpdateNode, api.UpdateNodeRequest{Node: "web-2", SetLabels: testfleet.Labels})
 	want["web-2"] = []string{"deploy", "remove", "deploy"}
 	f.expectSerialCommands(want, 4, 1)
 }
@@ -69,11 +69,11 @@ func TestControllerSurvivesCrashes(t *testing.T) {
 func crashAfter[Req, Res any](f *fixture, point crashPoint, e api.Endpoint[Req, Res], req Req) {
 	f.t.Helper()
 	f.crash = point
-	triggerCrash(f.t, point, f.cluster, f.node, func() error {
-		_, err := cluster.Call(f.cluster, e, req)
+	triggerCrash(f.t, point, f.fleet, f.node, func() error {
+		_, err := testfleet.Call(f.fleet, e, req)
 		return err
 	})
-	restartExited(f.cluster)
+	restartExited(f.fleet)
 }
 
 // expectSerialCommands waits until the app "web" has exactly the given kinds of
@@ -83,7 +83,7 @@ func (f *fixture) expectSerialCommands(want map[string][]string, starts, exits i
 	f.t.Helper()
 	var commands []api.CommandStatus
 	wait.For(f.t, "the commands after "+f.label(), func() error {
-		commands = cluster.Must(f.cluster, api.ListCommands, api.ListCommandsRequest{App: "web"}).Items
+		commands = testfleet.Must(f.fleet, api.ListCommands, api.ListCommandsRequest{App: "web"}).Items
 		slices.Reverse(commands)
 		got := map[string][]string{}
 		for _, c := range commands {

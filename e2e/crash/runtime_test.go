@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // dockerRuntime observes container instances through the Docker daemon.
@@ -95,13 +95,13 @@ func newProcessRuntime(t *testing.T, f *fixture) appRuntime {
 			t.Fatal(err)
 		}
 	}
-	push := exec.CommandContext(t.Context(), filepath.Join(f.cluster.BinDir, "beckon"), "app", "push", "pushed", appDir,
+	push := exec.CommandContext(t.Context(), filepath.Join(f.fleet.BinDir, "beckon"), "app", "push", "pushed", appDir,
 		"--command", "./run.sh", "--node", f.node.ID)
-	push.Env = proc.Environ("BECKON_URL="+f.cluster.URL, "BECKON_TOKEN="+f.cluster.Token)
+	push.Env = proc.Environ("BECKON_URL="+f.fleet.URL, "BECKON_TOKEN="+f.fleet.Token)
 	if out, err := push.CombinedOutput(); err != nil {
 		t.Fatalf("push: %v\n%s", err, out)
 	}
-	pushed := cluster.Must(f.cluster, api.GetApp, api.AppRequest{App: "pushed"}).Spec
+	pushed := testfleet.Must(f.fleet, api.GetApp, api.AppRequest{App: "pushed"}).Spec
 	f.spec = api.SingleService{
 		Archive: pushed.Archives()[0], Command: []string{"./run.sh"}, MinReadyS: 1,
 		Env: map[string]string{"START_LOG": p.startLog},

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // The attacker has a deploy token for the app "evil" and controls its container. The
@@ -26,7 +26,7 @@ func TestHostileAppCannotAttackOtherApps(t *testing.T) {
     x-beckon: {databases: [shared, private], routes: [{host: victim.test, tls: none}]}`)
 	attacker := isolationFixture{new(*b.Database), t}
 	attacker.Testbed = new(*b.Testbed)
-	attacker.Env = []string{"BECKON_TOKEN=" + cluster.Must(b.Server, api.CreateOperatorToken,
+	attacker.Env = []string{"BECKON_TOKEN=" + testfleet.Must(b.Server, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: "evil", Scope: api.ScopeDeploy, Apps: []string{"evil"}}).Token}
 
 	attacker.claimDNSNames(victim)
@@ -67,7 +67,7 @@ func (b isolationFixture) expectResponse(when, host, want string) {
 // addressOf returns a container's address on the network of a database or an app.
 func (b isolationFixture) addressOf(container, owner string) string {
 	b.t.Helper()
-	if db, err := cluster.Call(b.Server, api.GetDatabase, api.DatabaseRequest{Database: owner}); err == nil {
+	if db, err := testfleet.Call(b.Server, api.GetDatabase, api.DatabaseRequest{Database: owner}); err == nil {
 		owner = db.ID
 	}
 	network := b.Engine.Docker("network", "ls", "--format", "{{.Name}}", "--filter", "label=beckon.app="+owner)
@@ -143,7 +143,7 @@ func (b isolationFixture) scanNode(evil, victim string) {
 	b.inNetworkOf(evil, "echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; ip address flush dev lo; "+
 		"ip route add 127.0.0.0/8 via "+gateway)
 	database := func(name string) string {
-		id := cluster.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: name}).ID
+		id := testfleet.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: name}).ID
 		return b.addressOf(b.Container(id, "beckon-postgres"), name)
 	}
 	for _, c := range []struct {

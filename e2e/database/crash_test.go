@@ -9,11 +9,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -59,7 +59,7 @@ func newLedger(t *testing.T, rows int) (b *testbed.Database, checksum string) {
 // newestBackup returns the newest backup of the given kind.
 func newestBackup(t *testing.T, b *testbed.Database, kind api.BackupKind) api.Backup {
 	t.Helper()
-	backups := cluster.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items
+	backups := testfleet.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items
 	i := slices.IndexFunc(backups, func(b api.Backup) bool { return b.Kind == kind })
 	if i < 0 || backups[i].State != api.BackupSucceeded {
 		t.Fatalf("backups are %+v, want a successful %s backup", backups, kind)

@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/netns"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -80,7 +80,7 @@ func (b isolationFixture) stopAgent() {
 func waitForIsolationError(t *testing.T, b *testbed.Testbed, want string) {
 	t.Helper()
 	wait.For(t, "the isolation error "+want, func() error {
-		h := cluster.Must(b.Server, api.GetNode, api.NodeRequest{Node: b.Node.ID}).Health
+		h := testfleet.Must(b.Server, api.GetNode, api.NodeRequest{Node: b.Node.ID}).Health
 		needsIsolation := func(feature string) bool { return feature != api.FeatureStaticSites }
 		if h == nil || slices.ContainsFunc(h.Features, needsIsolation) || !strings.Contains(h.IsolationError, want) {
 			return fmt.Errorf("health is %+v", h)
@@ -196,7 +196,7 @@ func TestFeaturesFollowTheFirewall(t *testing.T) {
 	const binary = "$(readlink -f $(command -v iptables))"
 	b.Shell("iptables -t mangle -F && mount --bind /bin/false " + binary)
 	waitForIsolationError(t, b.Testbed, "iptables failed")
-	_, err := cluster.Call(b.Server, api.CreateDatabase, api.CreateDatabaseRequest{Name: "shop", Version: b.Version})
+	_, err := testfleet.Call(b.Server, api.CreateDatabase, api.CreateDatabaseRequest{Name: "shop", Version: b.Version})
 	if e, ok := errors.AsType[*api.Error](err); !ok || e.Status != http.StatusServiceUnavailable ||
 		!strings.Contains(e.Detail, "does not offer managed databases") {
 		t.Errorf("create database: %v, want status 503 and the missing feature", err)
@@ -317,7 +317,7 @@ func TestSelfCheckOnOtherNodes(t *testing.T) {
 				return
 			}
 			wait.For(t, "the self-check", func() error {
-				if h := cluster.Must(b.Server, api.GetNode, api.NodeRequest{Node: b.Node.ID}).Health; h == nil ||
+				if h := testfleet.Must(b.Server, api.GetNode, api.NodeRequest{Node: b.Node.ID}).Health; h == nil ||
 					!slices.Contains(h.Features, api.FeatureTenantIsolation) {
 					return fmt.Errorf("health is %+v", h)
 				}

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -58,7 +58,7 @@ func TestRestoredServerRecoversDatabaseAndApp(t *testing.T) {
 	waitForWarnings := func(want string) {
 		t.Helper()
 		wait.For(t, "the database's warnings", func() error {
-			d, err := cluster.Call(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
+			d, err := testfleet.Call(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
 			if err == nil && !strings.Contains(fmt.Sprint(d.Warnings), want) {
 				err = fmt.Errorf("warnings are %q, want %q", d.Warnings, want)
 			}
@@ -67,13 +67,13 @@ func TestRestoredServerRecoversDatabaseAndApp(t *testing.T) {
 	}
 	waitForWarnings("app client is an orphan")
 	b.Beckon("fleet", "resume")
-	b.Beckon("orphan", "adopt", cluster.Must(b.Server, api.ListOrphans, api.ListOrphansRequest{}).Items[0].ID)
+	b.Beckon("orphan", "adopt", testfleet.Must(b.Server, api.ListOrphans, api.ListOrphansRequest{}).Items[0].ID)
 	waitForWarnings("beckon db update orders --allow client")
 	b.SQL("SELECT 1")
 
 	b.Beckon("db", "update", "orders", "--allow", "client")
 	wait.For(t, "the app to be redeployed", func() error {
-		all := cluster.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{}).Items
+		all := testfleet.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{}).Items
 		if len(all) != 2 || all[0].State != api.DeploymentRunning {
 			return fmt.Errorf("deployments are %+v", all)
 		}

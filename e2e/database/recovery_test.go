@@ -8,11 +8,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/s3server"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -99,7 +99,7 @@ func testLostNode(t *testing.T, cfg testbed.DatabaseConfig) {
 	writeLedger(first, 8000)
 	want := ledgerChecksum(first)
 	first.Beckon("db", "backup", "orders")
-	backup := cluster.Must(first.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+	backup := testfleet.Must(first.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 	if backup.SizeBytes < 3<<20 {
 		t.Fatalf("the backup has %d bytes, want several times the proxy's body limit", backup.SizeBytes)
 	}
@@ -191,7 +191,7 @@ func TestRecoverFromLostServerAndNode(t *testing.T) {
 	server.Start("")
 	wait.For(t, "the server to find the newer backup", func() error {
 		req := api.ListBackupsRequest{SubjectFilter: api.SubjectFilter{Database: "orders"}}
-		if backups := cluster.Must(server, api.ListBackups, req).Items; len(backups) != 2 {
+		if backups := testfleet.Must(server, api.ListBackups, req).Items; len(backups) != 2 {
 			return fmt.Errorf("backups are %+v", backups)
 		}
 		return nil
@@ -215,20 +215,20 @@ func TestCopyIsRetriedAfterStorageOutage(t *testing.T) {
 	s3.Stop()
 	b.Beckon("db", "backup", "orders")
 	orders := api.DatabaseRequest{Database: "orders"}
-	db := cluster.Must(b.Server, api.GetDatabase, orders)
+	db := testfleet.Must(b.Server, api.GetDatabase, orders)
 	if db.Backups.LastBackupAt == nil || db.Backups.LastCopyAt != nil || len(db.Warnings) == 0 {
 		t.Fatalf("database = %+v, want a backup without a copy, and a warning", db)
 	}
 	s3.Start()
 	wait.For(t, "the copy", func() error {
-		if db = cluster.Must(b.Server, api.GetDatabase, orders); db.Backups.LastCopyAt == nil {
+		if db = testfleet.Must(b.Server, api.GetDatabase, orders); db.Backups.LastCopyAt == nil {
 			return fmt.Errorf("backups are %+v", db.Backups)
 		}
 		return nil
 	})
-	backup := cluster.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+	backup := testfleet.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 	b.Beckon("backup", "verify", backup.ID)
-	db = cluster.Must(b.Server, api.GetDatabase, orders)
+	db = testfleet.Must(b.Server, api.GetDatabase, orders)
 	if db.Backups.LastVerifiedAt == nil || len(db.Warnings) > 0 {
 		t.Fatalf("database = %+v, want a verified backup and no warning", db)
 	}
@@ -247,7 +247,7 @@ func TestRestoredServerDetectsRemovedDatabase(t *testing.T) {
 	b.Beckon("restore", "server.bak", "--replace", "--data", b.Server.DataDir, "--passphrase-file", "passphrase")
 	b.Server.Start("")
 	waitForOrders(t, b, api.DatabaseStopped)
-	db := cluster.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
+	db := testfleet.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
 	if !strings.Contains(db.Message, "beckon db remove orders") {
 		t.Errorf("message = %q, want the command that removes the database", db.Message)
 	}

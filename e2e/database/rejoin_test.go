@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -23,11 +23,11 @@ func TestRejoinedNodeTakesOverDatabase(t *testing.T) {
 	backedUp := ledgerChecksum(b)
 	b.Beckon("backup", "schedule", "set", "nightly", "--cron", "@yearly", "--database", "orders", "--local-only")
 	b.Beckon("backup", "schedule", "run", "nightly")
-	localBackup := cluster.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+	localBackup := testfleet.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 	writeLedger(b, 10)
 	want := ledgerChecksum(b)
 	orders := api.DatabaseRequest{Database: "orders"}
-	id := cluster.Must(b.Server, api.GetDatabase, orders).ID
+	id := testfleet.Must(b.Server, api.GetDatabase, orders).ID
 	container := b.Container(id, "beckon-postgres")
 
 	b.Node.Rejoin()
@@ -42,7 +42,7 @@ func TestRejoinedNodeTakesOverDatabase(t *testing.T) {
 	}
 
 	b.Beckon("backup", "schedule", "run", "nightly")
-	newBackup := cluster.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+	newBackup := testfleet.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 	b.Beckon("db", "restore", "orders", localBackup.ID)
 	expectLedger(t, b, backedUp)
 	b.Beckon("db", "restore", "orders", newBackup.ID)
@@ -76,7 +76,7 @@ func TestRevokedNodeRejoinsAndTakesOverDatabase(t *testing.T) {
 func waitForOrders(t *testing.T, b *testbed.Database, state api.DatabaseState) {
 	t.Helper()
 	wait.For(t, "the database to be "+string(state), func() error {
-		db := cluster.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
+		db := testfleet.Must(b.Server, api.GetDatabase, api.DatabaseRequest{Database: "orders"})
 		if db.NodeID != b.Node.ID || db.State != state {
 			return fmt.Errorf("database is %s on %s", db.State, db.NodeID)
 		}

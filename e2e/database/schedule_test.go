@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -32,7 +32,7 @@ func TestScheduledBackups(t *testing.T) {
 	waitForVerified := func(otherThan string) (id string) {
 		t.Helper()
 		wait.For(t, "a single verified backup", func() error {
-			page, err := cluster.Call(b.Server, api.ListBackups, api.ListBackupsRequest{})
+			page, err := testfleet.Call(b.Server, api.ListBackups, api.ListBackupsRequest{})
 			if err != nil || len(page.Items) != 1 {
 				return fmt.Errorf("got %d backups, error %v", len(page.Items), err)
 			}
@@ -48,7 +48,7 @@ func TestScheduledBackups(t *testing.T) {
 
 	setSchedule("@every 1s")
 	wait.For(t, "the first run", func() error {
-		page, err := cluster.Call(b.Server, api.ListBackups, api.ListBackupsRequest{})
+		page, err := testfleet.Call(b.Server, api.ListBackups, api.ListBackupsRequest{})
 		if err == nil && len(page.Items) == 0 {
 			err = errors.New("there are no backups")
 		}
@@ -80,7 +80,7 @@ func TestScheduledBackups(t *testing.T) {
 		t.Fatal(err)
 	}
 	req := api.BackupActionRequest{ID: second, WriteOptions: api.WriteOptions{Wait: 60}}
-	res, err := cluster.Call(b.Server, api.VerifyBackup, req)
+	res, err := testfleet.Call(b.Server, api.VerifyBackup, req)
 	if err != nil || res.State != api.OperationFailed {
 		t.Errorf("verifying a damaged copy = %+v, %v; want a failed operation", res.Operation, err)
 	}

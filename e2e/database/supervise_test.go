@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -27,7 +27,7 @@ func TestDatabaseSupervision(t *testing.T) {
 	waitForReport := func(name, what string, ok func(api.Database) bool) {
 		t.Helper()
 		wait.For(t, name+" to be "+what, func() error {
-			db, err := cluster.Call(b.Server, api.GetDatabase, api.DatabaseRequest{Database: name})
+			db, err := testfleet.Call(b.Server, api.GetDatabase, api.DatabaseRequest{Database: name})
 			if err == nil && !ok(db) {
 				err = fmt.Errorf("database is %+v", db)
 			}

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -77,7 +77,7 @@ func startTime(b *testbed.Testbed, service string) string {
 func waitForVolume(t *testing.T, b *testbed.Testbed, app, key string) (volume api.Volume) {
 	t.Helper()
 	wait.For(t, "the volume "+key, func() error {
-		all := cluster.Must(b.Server, api.ListVolumes, api.ListVolumesRequest{App: app, Node: b.Node.ID}).Items
+		all := testfleet.Must(b.Server, api.ListVolumes, api.ListVolumesRequest{App: app, Node: b.Node.ID}).Items
 		i := slices.IndexFunc(all, func(v api.Volume) bool { return v.Key == key })
 		if i < 0 {
 			return fmt.Errorf("volumes are %+v", all)
@@ -90,7 +90,7 @@ func waitForVolume(t *testing.T, b *testbed.Testbed, app, key string) (volume ap
 
 func newestVolumeBackup(t *testing.T, b *testbed.Testbed, kind api.BackupKind) string {
 	t.Helper()
-	newest := cluster.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
+	newest := testfleet.Must(b.Server, api.ListBackups, api.ListBackupsRequest{}).Items[0]
 	if newest.Kind != kind || newest.State != api.BackupSucceeded {
 		t.Fatalf("the newest backup is %+v, want a successful %s backup", newest, kind)
 	}

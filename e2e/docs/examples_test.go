@@ -14,13 +14,13 @@ import (
 	"testing/fstest"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // TestCurlExamples runs each command of every code block marked "test: curl".
@@ -45,12 +45,12 @@ func TestCurlExamples(t *testing.T) {
 		}
 		t.Run(document, func(t *testing.T) {
 			t.Parallel()
-			c := suite.NewCluster(t)
+			fleet := suite.NewFleet(t)
 			if strings.Contains(text, "(install_command)") { // the field requires an agent release
-				c.Env = append(c.Env, "BECKON_AGENT_BINARIES="+c.BinDir)
+				fleet.Env = append(fleet.Env, "BECKON_AGENT_BINARIES="+fleet.BinDir)
 			}
-			c.Start("")
-			n := c.Join("web-1")
+			fleet.Start("")
+			n := fleet.Join("web-1")
 			t.Cleanup(func() {
 				n.Process.Kill()
 				if err := dockerenv.RemoveResources(n.ID); err != nil {
@@ -60,7 +60,7 @@ func TestCurlExamples(t *testing.T) {
 			n.Start("")
 			dir := writeExampleFiles(t, text)
 			for _, b := range blocks {
-				b.run(t, c, dir)
+				b.run(t, fleet, dir)
 			}
 		})
 	}
@@ -87,10 +87,10 @@ func TestBackupExample(t *testing.T) {
 	t.Parallel()
 	testenv.Tools(t, "bash", "openssl")
 	text := repofile.Read(t, repofile.Docs(t)...)
-	c := suite.NewCluster(t)
-	c.Start("")
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
 	localPaths := strings.NewReplacer(
-		"/var/lib/beckon", c.DataDir,
+		"/var/lib/beckon", fleet.DataDir,
 		"/etc", t.TempDir(),
 		"/var/backups", t.TempDir(),
 		"$(date +%F)", "today",
@@ -101,14 +101,14 @@ func TestBackupExample(t *testing.T) {
 			t.Fatalf("no document has a block marked <!-- test: %s -->", name)
 		}
 		cmd := exec.CommandContext(t.Context(), "bash", "-euo", "pipefail", "-c", localPaths.Replace(script))
-		cmd.Env = proc.Environ("PATH=" + c.BinDir + ":" + os.Getenv("PATH"))
+		cmd.Env = proc.Environ("PATH=" + fleet.BinDir + ":" + os.Getenv("PATH"))
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", name, err, out)
 		}
-		c.Stop()
+		fleet.Stop()
 	}
-	c.Start("") // the original admin token must still work
-	cluster.Must(c, api.GetStatus, api.StatusRequest{})
+	fleet.Start("") // the original admin token must still work
+	testfleet.Must(fleet, api.GetStatus, api.StatusRequest{})
 }
 
 // example is a runnable code block.
@@ -131,7 +131,7 @@ var fieldPattern = regexp.MustCompile("[(`]([a-z_]+(?:\\.[a-z_]+)*)[)`]")
 
 // run executes each line separately and checks its response. A trailing
 // backslash or pipe continues a line.
-func (e example) run(t *testing.T, c *cluster.Cluster, dir string) {
+func (e example) run(t *testing.T, fleet *testfleet.Fleet, dir string) {
 	t.Helper()
 	var fields []string
 	var resp any
@@ -143,7 +143,7 @@ func (e example) run(t *testing.T, c *cluster.Cluster, dir string) {
 			}
 			continue
 		}
-		resp = runLine(t, c, dir, line)
+		resp = runLine(t, fleet, dir, line)
 		for _, field := range fields {
 			if !hasField(resp, strings.Split(field, ".")) {
 				t.Errorf("%s\nresponse has no field %s: %v", line, field, resp)
@@ -170,11 +170,11 @@ var unsuccessfulState = regexp.MustCompile(
 
 // runLine runs a shell command and returns its decoded JSON output, or nil if
 // the output is plain text.
-func runLine(t *testing.T, c *cluster.Cluster, dir, line string) (resp any) {
+func runLine(t *testing.T, fleet *testfleet.Fleet, dir, line string) (resp any) {
 	t.Helper()
 	cmd := exec.Command("bash", "-o", "pipefail", "-c", line)
 	cmd.Dir = dir
-	cmd.Env = proc.Environ("BECKON_URL="+c.URL, "BECKON_TOKEN="+c.Token, "no_proxy=*")
+	cmd.Env = proc.Environ("BECKON_URL="+fleet.URL, "BECKON_TOKEN="+fleet.Token, "no_proxy=*")
 	out, err := cmd.Output()
 	if err != nil {
 		t.Errorf("%s\n%v: %s", line, err, out)

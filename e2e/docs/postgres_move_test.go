@@ -11,13 +11,13 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // TestMoveToPostgres follows docs/sqlite-to-postgresql.md with a running agent.
@@ -25,7 +25,7 @@ func TestMoveToPostgres(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	testenv.Tools(t, "bash", "curl")
-	first := suite.NewCluster(t)
+	first := suite.NewFleet(t)
 	m := &move{t: t, dir: t.TempDir(), guide: markdown.Document(repofile.Read(t, "docs/sqlite-to-postgresql.md"))}
 	m.paths = strings.NewReplacer(
 		"/var/lib/beckon", first.DataDir, "/etc/beckon", m.dir, "/var/backups", t.TempDir(), "/mnt/beckon", t.TempDir(),
@@ -46,7 +46,7 @@ func TestMoveToPostgres(t *testing.T) {
 	m.run(first, `cd "$BECKON_DATA" && rm -rf files registry releases transfers backups`)
 	m.verify(first)
 
-	second := suite.NewCluster(t)
+	second := suite.NewFleet(t)
 	second.Token = first.Token
 	m.start(second)
 	m.verify(second)
@@ -75,15 +75,15 @@ const imageConfig = `{"os": "linux", "architecture": "amd64"}`
 var imageConfigDigest = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(imageConfig)))
 
 // populate adds a node, and each kind of data that is stored outside the database.
-func (m *move) populate(c *cluster.Cluster) {
-	c.Join("web-1").Start("")
-	m.pin = cluster.Must(c, api.GetStatus, api.StatusRequest{}).CASHA256
+func (m *move) populate(fleet *testfleet.Fleet) {
+	fleet.Join("web-1").Start("")
+	m.pin = testfleet.Must(fleet, api.GetStatus, api.StatusRequest{}).CASHA256
 	if err := os.WriteFile(filepath.Join(m.dir, "agent"), releasetest.Binary("1.0.0", "amd64"), 0o600); err != nil {
 		m.t.Fatal(err)
 	}
 	manifest := fmt.Sprintf(`{"schemaVersion": 2, "config": {"digest": %q, "size": %d}}`,
 		imageConfigDigest, len(imageConfig))
-	m.run(c, `
+	m.run(fleet, `
 		send() { curl -fsS -H "Authorization: Bearer $BECKON_TOKEN" -H "Content-Type: $3" -X "$1" "$BECKON_URL$2" -d "$4"; }
 		send PUT /api/v1/files application/octet-stream "an archive"
 		send POST "/v2/shop/blobs/uploads/?digest=`+imageConfigDigest+`" application/octet-stream '`+imageConfig+`'
@@ -93,20 +93,20 @@ func (m *move) populate(c *cluster.Cluster) {
 		echo correct horse battery > passphrase
 		beckon backup schedule set nightly --cron @daily --server --passphrase-file passphrase
 		beckon backup schedule run nightly`)
-	m.backupID = cluster.Must(c, api.ListBackups, api.ListBackupsRequest{}).Items[0].ID
+	m.backupID = testfleet.Must(fleet, api.ListBackups, api.ListBackupsRequest{}).Items[0].ID
 }
 
 // verify checks, through c, that the node and everything from populate still work.
-func (m *move) verify(c *cluster.Cluster) {
+func (m *move) verify(fleet *testfleet.Fleet) {
 	m.t.Helper()
-	if pin := cluster.Must(c, api.GetStatus, api.StatusRequest{}).CASHA256; pin != m.pin {
+	if pin := testfleet.Must(fleet, api.GetStatus, api.StatusRequest{}).CASHA256; pin != m.pin {
 		m.t.Errorf("CA = %s, want %s", pin, m.pin)
 	}
-	m.get(c, "/v2/shop/manifests/latest")
-	if got := m.get(c, "/v2/shop/blobs/"+imageConfigDigest); got != imageConfig {
+	m.get(fleet, "/v2/shop/manifests/latest")
+	if got := m.get(fleet, "/v2/shop/blobs/"+imageConfigDigest); got != imageConfig {
 		m.t.Errorf("image blob = %q, want %q", got, imageConfig)
 	}
-	out := m.run(c, `
+	out := m.run(fleet, `
 		beckon check
 		beckon audit verify
 		beckon secret show db
@@ -115,9 +115,9 @@ func (m *move) verify(c *cluster.Cluster) {
 	suite.ExpectContains(m.t, out, "uploads verified: 1", "agent binaries verified: 1", "entries verified", "succeeded")
 }
 
-func (m *move) get(c *cluster.Cluster, path string) string {
+func (m *move) get(fleet *testfleet.Fleet, path string) string {
 	m.t.Helper()
-	status, response := cluster.RawCall(m.t, c, c.Token, "GET", path, "", "")
+	status, response := testfleet.RawCall(m.t, fleet, fleet.Token, "GET", path, "", "")
 	if status != http.StatusOK {
 		m.t.Fatalf("GET %s = %d %s", path, status, response)
 	}
@@ -125,27 +125,27 @@ func (m *move) get(c *cluster.Cluster, path string) string {
 }
 
 // start starts a server with the settings that the guide has written.
-func (m *move) start(c *cluster.Cluster) {
-	c.Env = strings.Fields(m.run(c, "cat server.env"))
-	c.Start("")
+func (m *move) start(fleet *testfleet.Fleet) {
+	fleet.Env = strings.Fields(m.run(fleet, "cat server.env"))
+	fleet.Start("")
 }
 
 // follow runs a code block of the guide.
-func (m *move) follow(c *cluster.Cluster, name string) {
+func (m *move) follow(fleet *testfleet.Fleet, name string) {
 	m.t.Helper()
 	script := m.guide.Block("test: " + name)
 	if script == "" {
 		m.t.Fatalf("the guide has no block marked <!-- test: %s -->", name)
 	}
-	m.run(c, m.paths.Replace(script))
+	m.run(fleet, m.paths.Replace(script))
 }
 
-func (m *move) run(c *cluster.Cluster, script string) string {
+func (m *move) run(fleet *testfleet.Fleet, script string) string {
 	m.t.Helper()
 	cmd := exec.CommandContext(m.t.Context(), "bash", "-euo", "pipefail", "-c", script)
 	cmd.Dir = m.dir
-	cmd.Env = append(proc.Environ("PATH="+c.BinDir+":"+os.Getenv("PATH"),
-		"BECKON_DATA="+c.DataDir, "BECKON_URL="+c.URL, "BECKON_TOKEN="+c.Token), c.Env...)
+	cmd.Env = append(proc.Environ("PATH="+fleet.BinDir+":"+os.Getenv("PATH"),
+		"BECKON_DATA="+fleet.DataDir, "BECKON_URL="+fleet.URL, "BECKON_TOKEN="+fleet.Token), fleet.Env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		m.t.Fatalf("%s\nfailed: %v\n%s", script, err, out)

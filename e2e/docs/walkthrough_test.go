@@ -5,11 +5,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // The shell examples in PROTOCOL.md must work as one session that verifies the
@@ -18,9 +18,9 @@ func TestProtocolWalkthrough(t *testing.T) {
 	t.Parallel()
 	testenv.Tools(t, "bash", "curl", "openssl", "jq", "basenc")
 	doc := markdown.Document(repofile.Read(t, "PROTOCOL.md"))
-	c := suite.NewCluster(t)
-	c.Start("")
-	token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
+	token := testfleet.Must(fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 
 	wrongPin := strings.Repeat("0", 64)
 	out, err := runScript(t, doc.Block("test: trust"), "AGENT_URL="+token.URL, "PIN="+wrongPin)
@@ -34,11 +34,11 @@ func TestProtocolWalkthrough(t *testing.T) {
 		doc.Block("test: trust"), doc.Block("test: join"), queueCommand, doc.Block("test: command"),
 	}, "\n")
 	out, err = runScript(t, script, "AGENT_URL="+token.URL, "PIN="+token.CASHA256,
-		"TOKEN="+token.Token, "BECKON_URL="+c.URL, "BECKON_TOKEN="+c.Token)
+		"TOKEN="+token.Token, "BECKON_URL="+fleet.URL, "BECKON_TOKEN="+fleet.Token)
 	if err != nil {
 		t.Fatalf("walkthrough: %v\n%s", err, out)
 	}
-	commands := cluster.Must(c, api.ListCommands, api.ListCommandsRequest{}).Items
+	commands := testfleet.Must(fleet, api.ListCommands, api.ListCommandsRequest{}).Items
 	if len(commands) != 1 || commands[0].State != api.Failed {
 		t.Errorf("commands = %+v, want one with the example's failed result", commands)
 	}
@@ -47,13 +47,13 @@ func TestProtocolWalkthrough(t *testing.T) {
 func TestAuditHashExample(t *testing.T) {
 	t.Parallel()
 	testenv.Tools(t, "bash", "curl", "jq")
-	c := suite.NewCluster(t)
-	c.Start("")
-	cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{})
-	want := cluster.Must(c, api.ListAudit, api.ListAuditRequest{}).Items[0].Hash
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
+	testfleet.Must(fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{})
+	want := testfleet.Must(fleet, api.ListAudit, api.ListAuditRequest{}).Items[0].Hash
 
 	script := markdown.Document(repofile.Read(t, "docs/operator-api.md")).Block("test: audit hash")
-	out, err := runScript(t, script, "BECKON_URL="+c.URL, "BECKON_TOKEN="+c.Token)
+	out, err := runScript(t, script, "BECKON_URL="+fleet.URL, "BECKON_TOKEN="+fleet.Token)
 	if err != nil || !strings.HasPrefix(out, want) {
 		t.Errorf("example printed %q, want %s (error: %v)", out, want, err)
 	}

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -63,7 +63,7 @@ func waitForRemoval(t *testing.T, n *testbed.Testbed) {
 }
 
 func latestRollout(b *testbed.Testbed) api.Rollout {
-	return cluster.Must(b.Server, api.GetRollout, api.RolloutRequest{Rollout: "shop"})
+	return testfleet.Must(b.Server, api.GetRollout, api.RolloutRequest{Rollout: "shop"})
 }
 
 func waitForCompletion(t *testing.T, b *testbed.Testbed) {
@@ -78,7 +78,7 @@ func waitForCompletion(t *testing.T, b *testbed.Testbed) {
 
 // countDeployments returns how many times a revision was sent to any node.
 func countDeployments(b *testbed.Testbed, revision int64) (n int) {
-	for _, d := range cluster.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{App: "shop"}).Items {
+	for _, d := range testfleet.Must(b.Server, api.ListDeployments, api.ListDeploymentsRequest{App: "shop"}).Items {
 		if d.Revision == revision {
 			n++
 		}

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -34,7 +34,7 @@ func TestRestoreChangesNothingUntilResumed(t *testing.T) {
 	suite.ExpectContains(t, output, "beckon fleet resume")
 	one.Server.Start("")
 	wait.For(t, "every node to report", func() error {
-		if f := cluster.Must(one.Server, api.GetFleet, api.FleetRequest{}); !f.Paused || f.UnreportedNodes > 0 {
+		if f := testfleet.Must(one.Server, api.GetFleet, api.FleetRequest{}); !f.Paused || f.UnreportedNodes > 0 {
 			return fmt.Errorf("fleet is %+v", f)
 		}
 		return nil
@@ -45,7 +45,7 @@ func TestRestoreChangesNothingUntilResumed(t *testing.T) {
 	// controller has had the opportunity to act.
 	one.Write(".env", "VERSION=v1\nPORT=8081")
 	one.Beckon("deploy", "blog", "-f", "compose.yaml")
-	commands := cluster.Must(one.Server, api.ListCommands, api.ListCommandsRequest{App: "shop"}).Items
+	commands := testfleet.Must(one.Server, api.ListCommands, api.ListCommandsRequest{App: "shop"}).Items
 	if len(commands) != 2 || len(two.Containers("shop", "web")) != 0 {
 		t.Fatalf("the server acted while paused; want only the 2 commands in the backup, got %+v", commands)
 	}

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 func TestFleetConverges(t *testing.T) {
@@ -85,7 +85,7 @@ func TestRolloutResumesAfterAServerCrash(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	one := newFleet(t)
 	two, three := one.AddNode("node-2"), one.AddNode("node-3")
-	cluster.Must(one.Server, api.DeployApp, api.DeployAppRequest{App: "shop", AppDefinition: api.AppDefinition{
+	testfleet.Must(one.Server, api.DeployApp, api.DeployAppRequest{App: "shop", AppDefinition: api.AppDefinition{
 		Compose: project, Variables: map[string]string{"VERSION": "v1"},
 		Rollout: api.RolloutPolicy{MinHealthyS: new(2)},
 	}})
@@ -116,7 +116,7 @@ func TestDrainStartsTheReplacementFirst(t *testing.T) {
 	}
 	one.Beckon("node", "drain", "node-1")
 	one.Beckon("node", "remove", "node-1")
-	if nodes := cluster.Must(one.Server, api.ListNodes, api.ListNodesRequest{}).Items; len(nodes) != 1 {
+	if nodes := testfleet.Must(one.Server, api.ListNodes, api.ListNodesRequest{}).Items; len(nodes) != 1 {
 		t.Errorf("got %d nodes after the removal, want 1", len(nodes))
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/haproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -25,7 +25,7 @@ const longOutage = 45 * time.Second
 // failover is a fixture whose servers reach PostgreSQL through relays.
 type failover struct {
 	*fixture
-	relays map[*cluster.Server]*relay
+	relays map[*testfleet.Server]*relay
 }
 
 func (f failover) killLeader()   { f.leader().Process.Kill() }
@@ -78,7 +78,7 @@ func TestFaultsDuringRollout(t *testing.T) {
 		{"freeze the leader", failover.freezeLeader, haproxy.Termination},
 	} {
 		t.Run(test.name+" with "+string(test.mode), func(t *testing.T) {
-			f := failover{newFixture(t, test.mode), map[*cluster.Server]*relay{}}
+			f := failover{newFixture(t, test.mode), map[*testfleet.Server]*relay{}}
 			for _, s := range f.Servers {
 				f.relays[s] = f.relayDatabase(s)
 			}
@@ -99,17 +99,17 @@ func (f failover) rollOutDuring(fault func(failover)) {
 	f.beckon("deploy", "worker")
 
 	stopRestarts := f.restartRepeatedly("worker")
-	cluster.Must(f.Cluster, api.DeployApp, api.DeployAppRequest{App: "shop", AppDefinition: api.AppDefinition{
+	testfleet.Must(f.Fleet, api.DeployApp, api.DeployAppRequest{App: "shop", AppDefinition: api.AppDefinition{
 		Rollout: api.RolloutPolicy{MaxParallel: "1", MinHealthyS: new(3)},
 	}})
 	wait.For(t, "the first node to start the app", func() error { return expectAtLeast(shop.starts(), 1) })
-	if r := cluster.Must(f.Cluster, api.GetRollout, api.RolloutRequest{Rollout: "shop"}); r.EndedAt != nil {
+	if r := testfleet.Must(f.Fleet, api.GetRollout, api.RolloutRequest{Rollout: "shop"}); r.EndedAt != nil {
 		t.Fatalf("the rollout ended before the fault: %+v", r)
 	}
 	fault(f)
 
 	wait.For(t, "the rollout to complete", func() error {
-		r, err := cluster.Call(f.Cluster, api.GetRollout, api.RolloutRequest{Rollout: "shop"})
+		r, err := testfleet.Call(f.Fleet, api.GetRollout, api.RolloutRequest{Rollout: "shop"})
 		if err == nil && (r.State != api.RolloutCompleted || r.Counts[api.RolloutNodeSucceeded] != nodes) {
 			err = fmt.Errorf("rollout is %+v", r)
 		}
@@ -157,13 +157,13 @@ func (f *fixture) restart(app string) error {
 	var id string
 	return wait.Until(longOutage+wait.Timeout, func() error {
 		if id == "" {
-			res, err := cluster.Call(f.Cluster, api.RestartApp, req)
+			res, err := testfleet.Call(f.Fleet, api.RestartApp, req)
 			if err != nil || len(res.Items) != 1 {
 				return fmt.Errorf("response is %+v (error: %v)", res, err)
 			}
 			id = res.Items[0].ID
 		}
-		c, err := cluster.Call(f.Cluster, api.GetCommand, api.CommandRequest{ID: id, Wait: 10})
+		c, err := testfleet.Call(f.Fleet, api.GetCommand, api.CommandRequest{ID: id, Wait: 10})
 		if err == nil && c.State != api.Succeeded {
 			err = fmt.Errorf("command is %+v", c)
 		}
@@ -174,7 +174,7 @@ func (f *fixture) restart(app string) error {
 // expectRanOnce checks that an app has want commands, each of which started one process.
 func (f *fixture) expectRanOnce(name string, app processApp, want int) {
 	f.t.Helper()
-	commands := cluster.Must(f.Cluster, api.ListCommands,
+	commands := testfleet.Must(f.Fleet, api.ListCommands,
 		api.ListCommandsRequest{App: name, PageRequest: api.PageRequest{Limit: api.MaxPage}}).Items
 	for _, c := range commands {
 		if c.State != api.Succeeded {
@@ -189,7 +189,7 @@ func (f *fixture) expectRanOnce(name string, app processApp, want int) {
 // expectOnlyOffline kills a node, and checks that it is the only one that has ever been
 // declared offline. By the time it is offline, any node that stopped sending heartbeats
 // earlier would be too.
-func (f *fixture) expectOnlyOffline(n *cluster.Node) {
+func (f *fixture) expectOnlyOffline(n *testfleet.Node) {
 	f.t.Helper()
 	f.expectCommandRuns(n.Name)
 	n.Process.Kill()
@@ -205,10 +205,10 @@ func (f *fixture) expectOnlyOffline(n *cluster.Node) {
 }
 
 // leader returns the server that runs the background jobs.
-func (f *fixture) leader() (leader *cluster.Server) {
+func (f *fixture) leader() (leader *testfleet.Server) {
 	f.t.Helper()
 	wait.For(f.t, "a leader", func() error {
-		servers := cluster.Must(f.Cluster, api.ListServers, api.ListServersRequest{}).Items
+		servers := testfleet.Must(f.Fleet, api.ListServers, api.ListServersRequest{}).Items
 		for _, s := range f.Servers {
 			if slices.ContainsFunc(servers, func(x api.Server) bool { return x.Leader && x.Name == s.Name }) {
 				leader = s
@@ -220,7 +220,7 @@ func (f *fixture) leader() (leader *cluster.Server) {
 	return leader
 }
 
-func (f *fixture) other(s *cluster.Server) *cluster.Server {
+func (f *fixture) other(s *testfleet.Server) *testfleet.Server {
 	return f.Servers[1-slices.Index(f.Servers, s)]
 }
 
@@ -277,9 +277,9 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 
 // sendAndReadBack queues a command and reads it, usually from the other server.
 func (f *fixture) sendAndReadBack(node string) error {
-	res, err := cluster.Call(f.Cluster, api.SendCommand, noOp(node))
+	res, err := testfleet.Call(f.Fleet, api.SendCommand, noOp(node))
 	if err == nil {
-		_, err = cluster.Call(f.Cluster, api.GetCommand, api.CommandRequest{ID: res.ID})
+		_, err = testfleet.Call(f.Fleet, api.GetCommand, api.CommandRequest{ID: res.ID})
 	}
 	return err
 }

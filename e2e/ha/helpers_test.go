@@ -11,20 +11,20 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/haproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 func TestMain(m *testing.M) { suite.Main(m) }
 
-// fixture is a cluster of the servers a and b. Its nodes run apps as processes.
+// fixture is a fleet of the servers a and b. Its nodes run apps as processes.
 type fixture struct {
-	*cluster.Cluster
-	a, b *cluster.Server
+	*testfleet.Fleet
+	a, b *testfleet.Server
 	t    *testing.T
 }
 
@@ -34,33 +34,33 @@ func newFixture(t *testing.T, mode haproxy.Mode) *fixture {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	return newFixtureWith(t, cluster.HAConfig{LoadBalancer: mode}, proc.FreeAddr(t))
+	return newFixtureWith(t, testfleet.HAConfig{LoadBalancer: mode}, proc.FreeAddr(t))
 }
 
-func newFixtureWith(t *testing.T, ha cluster.HAConfig, operatorAddr string) *fixture {
+func newFixtureWith(t *testing.T, ha testfleet.HAConfig, operatorAddr string) *fixture {
 	t.Helper()
-	c := cluster.New(t, cluster.Config{
+	fleet := testfleet.New(t, testfleet.Config{
 		BinDir: suite.BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: operatorAddr, HA: &ha,
 	})
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(c.Logs())
+			t.Log(fleet.Logs())
 		}
 	})
-	return &fixture{Cluster: c, a: c.Servers[0], b: c.Servers[1], t: t}
+	return &fixture{Fleet: fleet, a: fleet.Servers[0], b: fleet.Servers[1], t: t}
 }
 
 // via returns a view of f whose requests and nodes reach only s.
-func (f *fixture) via(s *cluster.Server) *fixture {
+func (f *fixture) via(s *testfleet.Server) *fixture {
 	view := *f
-	view.Cluster = f.Via(s)
+	view.Fleet = f.Via(s)
 	return &view
 }
 
 // as returns a view of f that uses another operator token.
 func (f *fixture) as(token string) *fixture {
-	view, c := *f, *f.Cluster
-	c.Token, view.Cluster = token, &c
+	view, fleet := *f, *f.Fleet
+	fleet.Token, view.Fleet = token, &fleet
 	return &view
 }
 
@@ -71,7 +71,7 @@ func (f *fixture) must(err error) {
 	}
 }
 
-func (f *fixture) startNode(name string, flags ...string) *cluster.Node {
+func (f *fixture) startNode(name string, flags ...string) *testfleet.Node {
 	f.t.Helper()
 	n := f.Join(name, flags...)
 	n.Start("")
@@ -178,7 +178,7 @@ func (f *fixture) expectCommandRuns(node string) {
 	f.t.Helper()
 	req := noOp(node)
 	req.Wait = 30
-	if res := cluster.Must(f.Cluster, api.SendCommand, req); res.State != api.Succeeded {
+	if res := testfleet.Must(f.Fleet, api.SendCommand, req); res.State != api.Succeeded {
 		f.t.Errorf("command on %s is %s, want succeeded", node, res.State)
 	}
 }
@@ -197,7 +197,7 @@ func (f *fixture) waitForOutput(p *proc.Process, want string) {
 func (f *fixture) eventNodes(kind string) (nodes []string) {
 	f.t.Helper()
 	for req := (api.ListEventsRequest{}); ; {
-		page := cluster.Must(f.Cluster, api.ListEvents, req)
+		page := testfleet.Must(f.Fleet, api.ListEvents, req)
 		for _, e := range page.Items {
 			if e.Kind == kind {
 				nodes = append(nodes, e.Node)

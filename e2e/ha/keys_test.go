@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/haproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -25,20 +25,20 @@ func TestOnlineCARotation(t *testing.T) {
 		b.expectCommandRuns("on-a")
 	}
 
-	staged := cluster.Must(a.Cluster, api.StageCA, api.StageCARequest{})
-	if got := cluster.Must(b.Cluster, api.GetCA, api.CARequest{}); got.SHA256 != staged.SHA256 {
+	staged := testfleet.Must(a.Fleet, api.StageCA, api.StageCARequest{})
+	if got := testfleet.Must(b.Fleet, api.GetCA, api.CARequest{}); got.SHA256 != staged.SHA256 {
 		t.Errorf("server b has the CA %s, want the staged %s", got.SHA256, staged.SHA256)
 	}
 	expectCommandsRun()
 	wait.For(t, "the nodes to trust the new CA", func() error {
-		if ca := cluster.Must(b.Cluster, api.GetCA, api.CARequest{}); ca.PendingCount > 0 {
+		if ca := testfleet.Must(b.Fleet, api.GetCA, api.CARequest{}); ca.PendingCount > 0 {
 			return fmt.Errorf("pending nodes are %+v", ca.PendingNodes)
 		}
 		return nil
 	})
 
-	cluster.Must(b.Cluster, api.FinishCA, api.FinishCARequest{})
-	if got := cluster.Must(a.Cluster, api.GetCA, api.CARequest{}); got.SHA256 != staged.SHA256 || got.OldSHA256 != "" {
+	testfleet.Must(b.Fleet, api.FinishCA, api.FinishCARequest{})
+	if got := testfleet.Must(a.Fleet, api.GetCA, api.CARequest{}); got.SHA256 != staged.SHA256 || got.OldSHA256 != "" {
 		t.Errorf("server a has %+v, want only the new CA", got)
 	}
 	expectCommandsRun()

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // notificationSessions occurs in the application_name of the sessions on which a server
@@ -26,7 +26,7 @@ type relay struct {
 }
 
 // relayDatabase makes s, which must not be running, connect through a new relay.
-func (f *fixture) relayDatabase(s *cluster.Server) *relay {
+func (f *fixture) relayDatabase(s *testfleet.Server) *relay {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	f.must(err)
 	r := &relay{}

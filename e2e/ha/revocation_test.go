@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -30,11 +30,11 @@ func TestRevocationReachesTheOtherServer(t *testing.T) {
 				relay.stall(notificationSessions)
 			}
 
-			cluster.Must(f.Cluster, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+			testfleet.Must(f.Fleet, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 			if err := node.request(); !errors.Is(err, api.NodeRevoked) {
 				t.Errorf("the node's next request: %v, want %s", err, api.NodeRevoked)
 			}
-			cluster.Must(f.Cluster, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{Token: "ci"})
+			testfleet.Must(f.Fleet, api.RevokeOperatorToken, api.RevokeOperatorTokenRequest{Token: "ci"})
 			if err := token.request(); !errors.Is(err, api.OperatorTokenInvalid) {
 				t.Errorf("the token's next request: %v, want %s", err, api.OperatorTokenInvalid)
 			}
@@ -89,7 +89,7 @@ func (f *fixture) connectNode(name string) connection {
 // connectOperator creates an operator token and follows the events with it.
 func (f *fixture) connectOperator(name string) connection {
 	f.t.Helper()
-	token := cluster.Must(f.Cluster, api.CreateOperatorToken,
+	token := testfleet.Must(f.Fleet, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: name, Scope: api.ScopeRead}).Token
 	req, err := http.NewRequestWithContext(f.t.Context(), http.MethodGet, f.URL+api.ListEvents.Path, nil)
 	f.must(err)
@@ -100,7 +100,7 @@ func (f *fixture) connectOperator(name string) connection {
 		f.t.Fatalf("follow events: %s", res.Status)
 	}
 	c := connection{name: name, events: make(chan string), request: func() error {
-		_, err := cluster.Call(f.as(token).Cluster, api.GetStatus, api.StatusRequest{})
+		_, err := testfleet.Call(f.as(token).Fleet, api.GetStatus, api.StatusRequest{})
 		return err
 	}}
 	go func() {
@@ -143,7 +143,7 @@ func TestServerWithoutNotifications(t *testing.T) {
 func (f *fixture) expectNodeCount(want int) {
 	f.t.Helper()
 	got := 0
-	for _, n := range cluster.Must(f.Cluster, api.GetStatus, api.StatusRequest{}).Nodes {
+	for _, n := range testfleet.Must(f.Fleet, api.GetStatus, api.StatusRequest{}).Nodes {
 		got += n
 	}
 	if got != want {

@@ -17,7 +17,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/haproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/netns"
@@ -25,6 +24,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/s3server"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -32,7 +32,7 @@ import (
 // only test of the suite that make test runs.
 func TestOperatorAndAgentOnDifferentServers(t *testing.T) {
 	t.Parallel()
-	f := newFixtureWith(t, cluster.HAConfig{Database: suite.NewPostgresDatabase(t)}, proc.FreeAddr(t))
+	f := newFixtureWith(t, testfleet.HAConfig{Database: suite.NewPostgresDatabase(t)}, proc.FreeAddr(t))
 	// A command that had to wait for the next heartbeat would time out.
 	f.Flags = []string{"--heartbeat-interval", "1m"}
 	f.Start("")
@@ -49,8 +49,8 @@ func TestServersReportTheSameNodeStatus(t *testing.T) {
 	f.Start("")
 	n := f.startNode("web-1")
 	wait.For(t, "both servers to report the same status", func() error {
-		onA := cluster.Must(f.Via(f.a), api.GetNode, api.NodeRequest{Node: n.ID})
-		onB := cluster.Must(f.Via(f.b), api.GetNode, api.NodeRequest{Node: n.ID})
+		onA := testfleet.Must(f.Via(f.a), api.GetNode, api.NodeRequest{Node: n.ID})
+		onB := testfleet.Must(f.Via(f.b), api.GetNode, api.NodeRequest{Node: n.ID})
 		if onB.Metrics == nil || onB.Health == nil || len(onB.Health.Runtimes) == 0 {
 			return fmt.Errorf("server b has usage %+v and health %+v", onB.Metrics, onB.Health)
 		}
@@ -109,7 +109,7 @@ func TestSignedRequestCannotBeReplayedToAnotherServer(t *testing.T) {
 }
 
 // forward sends a copy of an agent's request to s.
-func forward(r *http.Request, body []byte, s *cluster.Server) error {
+func forward(r *http.Request, body []byte, s *testfleet.Server) error {
 	req, err := http.NewRequest(r.Method, "https://"+s.AgentAddr+r.URL.RequestURI(), bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func TestDocumentedConfigurationWithTLS(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	addr := strings.Replace(proc.FreeAddr(t), "127.0.0.1", netns.New(t).GatewayIP, 1)
-	f := newFixtureWith(t, cluster.HAConfig{LoadBalancer: haproxy.Passthrough}, addr)
+	f := newFixtureWith(t, testfleet.HAConfig{LoadBalancer: haproxy.Passthrough}, addr)
 	f.Start("")
 	f.startNode("web-1")
 	for range 8 {
@@ -192,7 +192,7 @@ func TestMisconfiguredServerRefusesToStart(t *testing.T) {
 	f := newFixture(t, "")
 	f.Start("")
 	otherKey := filepath.Join(t.TempDir(), "secret.key")
-	f.must(os.WriteFile(otherKey, cluster.NewSecretKey(), 0o600))
+	f.must(os.WriteFile(otherKey, testfleet.NewSecretKey(), 0o600))
 	for env, want := range map[string]string{
 		"BECKON_SECRET_KEY_FILE=" + otherKey: otherKey,
 		"BECKON_STORAGE=" + t.TempDir():      "--storage",

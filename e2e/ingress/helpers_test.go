@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -131,7 +131,7 @@ func (f *fixture) waitForOutput(pattern string, args ...string) {
 func (f *fixture) waitForRoute(host string, ok func(api.RouteSummary, api.CertificateStatus) bool) {
 	f.t.Helper()
 	wait.For(f.t, "the status of "+host, func() error {
-		for _, r := range cluster.Must(f.Server, api.ListRoutes, api.ListRoutesRequest{}).Items {
+		for _, r := range testfleet.Must(f.Server, api.ListRoutes, api.ListRoutesRequest{}).Items {
 			if cert := *cmp.Or(r.CertificateStatus, &api.CertificateStatus{}); r.Host == host && ok(r, cert) {
 				return nil
 			} else if r.Host == host {
@@ -145,7 +145,7 @@ func (f *fixture) waitForRoute(host string, ok func(api.RouteSummary, api.Certif
 func (f *fixture) waitForCondition(reason api.IngressReason) {
 	f.t.Helper()
 	wait.For(f.t, string(reason), func() error {
-		all := cluster.Must(f.Server, api.GetNode, api.NodeRequest{Node: "node-1"}).Conditions
+		all := testfleet.Must(f.Server, api.GetNode, api.NodeRequest{Node: "node-1"}).Conditions
 		for _, c := range all {
 			if c.Type == api.ConditionIngress && c.Reason == string(reason) {
 				return nil

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -58,7 +58,7 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 			f.Beckon("node", "set", "node-1", "--ingress")
 			f.waitForResponse(url, "200 1 ")
 
-			cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "node-1"})
+			testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "node-1"})
 			_, err := f.Node.Process.Wait(wait.Timeout)
 			must(t, err)
 			f.wantResponse(url, ".*refused")
@@ -157,7 +157,7 @@ func TestRestoreLeavesRoutesAloneUntilResume(t *testing.T) {
 	f.wantResponse("http://shop.test", "200 1 ")
 
 	// The restored server has no record of the app, but the node keeps its routes.
-	cluster.Must(f.Server, api.PutNodeIngress, api.PutNodeIngressRequest{
+	testfleet.Must(f.Server, api.PutNodeIngress, api.PutNodeIngressRequest{
 		Node: "node-1", IngressSettings: api.IngressSettings{Enabled: true, HTTPAddress: ":8000"},
 	})
 	f.BeckonFails("paused", "route", "sync", "node-1")

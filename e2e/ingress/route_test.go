@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -90,7 +90,7 @@ func TestTrafficCounts(t *testing.T) {
 	}
 	slices.Sort(want)
 	wait.For(t, "the request counts", func() error {
-		_, body := cluster.RawCall(t, f.Server, f.Server.Token, http.MethodGet, api.GetMetrics.Path, "text/plain", "")
+		_, body := testfleet.RawCall(t, f.Server, f.Server.Token, http.MethodGet, api.GetMetrics.Path, "text/plain", "")
 		got := regexp.MustCompile(`(?m)^beckon_ingress_requests_total.* [1-9]\d*$`).FindAllString(string(body), -1)
 		if slices.Sort(got); !slices.Equal(got, want) {
 			return fmt.Errorf("metrics = %q, want %q", got, want)

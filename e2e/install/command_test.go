@@ -13,12 +13,12 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/systemd"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -30,23 +30,23 @@ const agentPID = "systemctl show --property=MainPID --value beckon-agent"
 
 // startBuiltServer starts a server that bundles agent 1.0.0, with its agent
 // listener on ip. The bundled agent is its only release.
-func startBuiltServer(t *testing.T, ip string) *cluster.Cluster {
+func startBuiltServer(t *testing.T, ip string) *testfleet.Fleet {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(proc.FreeAddr(t))
 	addr := net.JoinHostPort(ip, port)
-	c := cluster.New(t, cluster.Config{
+	f := testfleet.New(t, testfleet.Config{
 		BinDir: agentbin.Bundle(t, suite.BinDir(t), "1.0.0"), AgentAddr: addr, OperatorAddr: proc.FreeAddr(t),
 		Flags: []string{"--agent-url", "https://" + addr}, Env: []string{"BECKON_AGENT_BINARIES="},
 	})
-	c.Start("")
-	return c
+	f.Start("")
+	return f
 }
 
-func installCommand(t *testing.T, c *cluster.Cluster, req api.CreateJoinTokenRequest) string {
+func installCommand(t *testing.T, f *testfleet.Fleet, req api.CreateJoinTokenRequest) string {
 	t.Helper()
-	command := cluster.Must(c, api.CreateJoinToken, req).InstallCommand
+	command := testfleet.Must(f, api.CreateJoinToken, req).InstallCommand
 	if command == "" {
-		t.Fatalf("the token has no install command:\n%s", c.Logs())
+		t.Fatalf("the token has no install command:\n%s", f.Logs())
 	}
 	return command
 }
@@ -87,10 +87,10 @@ func waitForHeartbeat(t *testing.T, m *systemd.Machine) {
 	})
 }
 
-func waitForHello(t *testing.T, c *cluster.Cluster, name string, ok func(api.Node) bool) {
+func waitForHello(t *testing.T, f *testfleet.Fleet, name string, ok func(api.Node) bool) {
 	t.Helper()
 	wait.For(t, "node "+name, func() error {
-		node := cluster.Must(c, api.GetNode, api.NodeRequest{Node: name})
+		node := testfleet.Must(f, api.GetNode, api.NodeRequest{Node: name})
 		if node.Presence != api.Online || node.Hello == nil || !ok(node) {
 			return fmt.Errorf("node is %s with hello %+v", node.Presence, node.Hello)
 		}
@@ -101,9 +101,9 @@ func waitForHello(t *testing.T, c *cluster.Cluster, name string, ok func(api.Nod
 func TestInstallCommand(t *testing.T) {
 	t.Parallel()
 	host := systemd.NewHost(t)
-	c := startBuiltServer(t, host.Network.GatewayIP)
+	f := startBuiltServer(t, host.Network.GatewayIP)
 	newCommand := func(t *testing.T, name string) string {
-		return installCommand(t, c, api.CreateJoinTokenRequest{Name: name, AutoApprove: true})
+		return installCommand(t, f, api.CreateJoinTokenRequest{Name: name, AutoApprove: true})
 	}
 
 	t.Run("settings persist", func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestInstallCommand(t *testing.T) {
 		command := newCommand(t, m.Name)
 		wantOutput(t, m, "umask 077; "+command+" --no-remote-upgrades --no-databases --tier 2 --state '/srv/agent state'",
 			"is running as node settings", "only process apps")
-		waitForHello(t, c, m.Name, func(n api.Node) bool { return n.Hello.Installation.UpgradesDisabled != "" })
+		waitForHello(t, f, m.Name, func(n api.Node) bool { return n.Hello.Installation.UpgradesDisabled != "" })
 		wantOutput(t, m, `tr '\0' '\n' </proc/$(`+agentPID+`)/environ`,
 			"BECKON_NO_DATABASES=true", "BECKON_AGENT_STATE=/srv/agent state")
 		wantExactly(t, m, "systemd-analyze verify beckon-agent.service", "")
@@ -123,7 +123,7 @@ func TestInstallCommand(t *testing.T) {
 		wantExactly(t, m, agentPID, pid)
 
 		m.Run("beckon-agent install --no-remote-upgrades=false")
-		waitForHello(t, c, m.Name, func(n api.Node) bool { return n.Hello.Installation.UpgradesDisabled == "" })
+		waitForHello(t, f, m.Name, func(n api.Node) bool { return n.Hello.Installation.UpgradesDisabled == "" })
 		wantOutput(t, m, "beckon-agent uninstall", "node settings has left", "/srv/agent state")
 		wantExactly(t, m, installedFiles, "")
 	})
@@ -204,7 +204,7 @@ func TestInstallCommand(t *testing.T) {
 	t.Run("revoked node", func(t *testing.T) {
 		m := host.Boot(t, "revoked")
 		m.Run(newCommand(t, m.Name))
-		cluster.Must(c, api.RevokeNode, api.RevokeNodeRequest{Node: m.Name})
+		testfleet.Must(f, api.RevokeNode, api.RevokeNodeRequest{Node: m.Name})
 		wait.For(t, "the service to give up", func() error {
 			_, err := m.TryRun("systemctl is-failed beckon-agent")
 			return err
@@ -216,7 +216,7 @@ func TestInstallCommand(t *testing.T) {
 	t.Run("after a plain join", func(t *testing.T) {
 		m := host.Boot(t, "manual")
 		m.Copy(agentbin.Real(t, "1.0.0"), "/opt/beckon-agent")
-		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: m.Name})
+		token := testfleet.Must(f, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: m.Name})
 		m.Run("systemd-run --unit foreground --setenv PATH=/opt /opt/" + strings.TrimPrefix(token.Command, "sudo "))
 		m.Run("until /opt/beckon-agent status | grep -q '^last heartbeat'; do sleep 0.2; done")
 		wantFailure(t, m, "/opt/beckon-agent install", "the agent exited")
@@ -236,7 +236,7 @@ const proxyPassword = "proxy-password"
 // startInterceptingProxy starts the only route from the host's machines to c, which
 // must listen on Network.ExternalIP. wrap may be nil, or modify decrypted traffic.
 func startInterceptingProxy(
-	t *testing.T, host *systemd.Host, c *cluster.Cluster, wrap func(*http.Server),
+	t *testing.T, host *systemd.Host, f *testfleet.Fleet, wrap func(*http.Server),
 ) interceptingProxy {
 	t.Helper()
 	listen := func(ip string) net.Listener {
@@ -252,7 +252,7 @@ func startInterceptingProxy(
 		}
 	}
 	listener := listen(host.Network.ExternalIP)
-	interceptor := mitmproxy.New(t, listener, dial(c.AgentAddr), wrap)
+	interceptor := mitmproxy.New(t, listener, dial(f.AgentAddr), wrap)
 	forward := &connectproxy.Proxy{DialInterceptor: dial(listener.Addr().String())}
 	forward.SetRules(connectproxy.Rules{Credentials: "node:" + proxyPassword, Intercept: true})
 	server := &httptest.Server{Listener: listen(host.Network.GatewayIP), Config: &http.Server{Handler: forward}}
@@ -265,12 +265,12 @@ func startInterceptingProxy(
 func TestInstallCommandThroughInterceptingProxy(t *testing.T) {
 	t.Parallel()
 	host := systemd.NewHost(t)
-	c := startBuiltServer(t, host.Network.ExternalIP)
+	f := startBuiltServer(t, host.Network.ExternalIP)
 
 	t.Run("installs without revealing secrets", func(t *testing.T) {
-		proxy := startInterceptingProxy(t, host, c, nil)
+		proxy := startInterceptingProxy(t, host, f, nil)
 		m := host.Boot(t, "proxied")
-		token := cluster.Must(c, api.CreateJoinToken,
+		token := testfleet.Must(f, api.CreateJoinToken,
 			api.CreateJoinTokenRequest{Name: m.Name, AllowSigned: true, AutoApprove: true})
 		wantFailure(t, m, "curl -k "+token.URL, "connect")
 
@@ -309,9 +309,9 @@ func TestInstallCommandThroughInterceptingProxy(t *testing.T) {
 	for _, target := range []string{"script", "binary"} {
 		t.Run("tampered "+target+" is not run", func(t *testing.T) {
 			m := host.Boot(t, "tampered-"+target)
-			command := installCommand(t, c, api.CreateJoinTokenRequest{AllowSigned: true})
+			command := installCommand(t, f, api.CreateJoinTokenRequest{AllowSigned: true})
 			scriptDigest := regexp.MustCompile(`[0-9a-f]{64}`).FindString(command)
-			proxy := startInterceptingProxy(t, host, c, func(s *http.Server) {
+			proxy := startInterceptingProxy(t, host, f, func(s *http.Server) {
 				next := s.Handler
 				s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					if isScript := strings.HasSuffix(r.URL.Path, scriptDigest); isScript == (target == "script") {

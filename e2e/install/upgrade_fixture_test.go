@@ -21,13 +21,13 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -45,7 +45,7 @@ var upgradeEnv = []string{"INVOCATION_ID=test", "BECKON_UPGRADE_TRIAL_PERIOD=100
 
 // fleet is a running server whose nodes are processes on this machine.
 type fleet struct {
-	*cluster.Cluster
+	*testfleet.Fleet
 	t         *testing.T
 	installed string // the executable that nodes start (default: the one in BinDir)
 }
@@ -62,7 +62,7 @@ func newFleet(t *testing.T) *fleet {
 
 func startFleet(t *testing.T) *fleet {
 	t.Helper()
-	f := &fleet{Cluster: suite.NewCluster(t), t: t}
+	f := &fleet{Fleet: suite.NewFleet(t), t: t}
 	f.Flags = []string{"--allow-signed"}
 	f.logOnFailure()
 	f.Start("")
@@ -80,7 +80,7 @@ func (f *fleet) logOnFailure() {
 // run runs a subtest that has its own nodes and shares the server.
 func (f *fleet) run(name string, test func(*fleet)) {
 	f.t.Run(name, func(t *testing.T) {
-		sub := &fleet{Cluster: f.ForSubtest(t), t: t, installed: f.installed}
+		sub := &fleet{Fleet: f.ForSubtest(t), t: t, installed: f.installed}
 		sub.logOnFailure()
 		test(sub)
 	})
@@ -152,7 +152,7 @@ func (f *fleet) addBadRelease() {
 func (f *fleet) waitForRollout(id string, want api.RolloutState) (r api.Rollout) {
 	f.t.Helper()
 	wait.For(f.t, "the rollout to be "+string(want), func() error {
-		if r = cluster.Must(f.Cluster, api.GetRollout, api.RolloutRequest{Rollout: id}); r.State == want {
+		if r = testfleet.Must(f.Fleet, api.GetRollout, api.RolloutRequest{Rollout: id}); r.State == want {
 			return nil
 		}
 		if r.State.Terminal() {
@@ -166,7 +166,7 @@ func (f *fleet) waitForRollout(id string, want api.RolloutState) (r api.Rollout)
 // fleetNode is a node of a fleet. Its Process is the one that a service manager
 // would start: the agent, or after an upgrade the launcher.
 type fleetNode struct {
-	*cluster.Node
+	*testfleet.Node
 	f     *fleet
 	proxy *mitmproxy.Proxy // nil for a direct connection
 }
@@ -231,7 +231,7 @@ func (n *fleetNode) stop() {
 
 func (n *fleetNode) get() api.Node {
 	n.f.t.Helper()
-	return cluster.Must(n.f.Cluster, api.GetNode, api.NodeRequest{Node: n.ID})
+	return testfleet.Must(n.f.Fleet, api.GetNode, api.NodeRequest{Node: n.ID})
 }
 
 // waitFor waits until the node satisfies ok. The service must stay up meanwhile.
@@ -268,7 +268,7 @@ func (n *fleetNode) wantConnected(version string) {
 // requestUpgrade starts a rollout for n and the named other nodes, and returns its ID.
 func (n *fleetNode) requestUpgrade(version string, others ...string) string {
 	n.f.t.Helper()
-	res := cluster.Must(n.f.Cluster, api.UpgradeAgents, api.UpgradeAgentsRequest{
+	res := testfleet.Must(n.f.Fleet, api.UpgradeAgents, api.UpgradeAgentsRequest{
 		NodeSelector: api.NodeSelector{Nodes: append(others, n.Name)}, Version: version,
 		Rollout: api.RolloutPolicy{MinHealthyS: new(0)},
 	})

@@ -22,8 +22,8 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -206,7 +206,7 @@ func TestLeavingFleetReturnsToInstalledVersion(t *testing.T) {
 	}
 	moveTo := func(to *fleet, flags ...string) {
 		t.Helper()
-		token := cluster.Must(to.Cluster, api.CreateJoinToken,
+		token := testfleet.Must(to.Fleet, api.CreateJoinToken,
 			api.CreateJoinTokenRequest{Name: "moved", AutoApprove: true, AllowMachineReuse: true})
 		agent(append([]string{
 			"join", "--no-run", "--url", token.URL, "--token", token.Token, "--ca-sha256", token.CASHA256,
@@ -341,8 +341,9 @@ func TestUpgradeRunsInBatchesAfterCanary(t *testing.T) {
 		return []string{"node", "upgrade", "--to", version, "--max-parallel", "2", "--min-healthy", "1s"}
 	}
 	batches := func() (sizes [4]int) {
-		rollout := cluster.Must(f.Cluster, api.ListRollouts, api.ListRolloutsRequest{}).Items[0].ID
-		for _, n := range cluster.Must(f.Cluster, api.ListRolloutNodes, api.ListRolloutNodesRequest{Rollout: rollout}).Items {
+		rollout := testfleet.Must(f.Fleet, api.ListRollouts, api.ListRolloutsRequest{}).Items[0].ID
+		req := api.ListRolloutNodesRequest{Rollout: rollout}
+		for _, n := range testfleet.Must(f.Fleet, api.ListRolloutNodes, req).Items {
 			sizes[n.Batch]++
 		}
 		return sizes

@@ -19,7 +19,7 @@ func TestUpgradeAndRollbackDropNoRequests(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	const containerHost, processHost = "container.test", "process.internal"
 	b := testbed.NewIngress(t, suite.BinDir(t))
-	f := &fleet{Cluster: b.Server, t: t}
+	f := &fleet{Fleet: b.Server, t: t}
 	f.addReleases(goodVersion, laterVersion)
 	f.addBadRelease()
 	f.beckon("release", "add", agentbin.Fake(t, "6.6.8", agentbin.Behavior{Hang: true}))

@@ -15,13 +15,13 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentbin"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/proxyenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/systemd"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -47,7 +47,7 @@ func newFleet(t *testing.T) *fleet {
 	t.Helper()
 	host := systemd.NewHost(t)
 	address := host.Network.ExternalIP + ":8443"
-	server := cluster.New(t, cluster.Config{
+	server := testfleet.New(t, testfleet.Config{
 		BinDir: agentbin.Bundle(t, suite.BinDir(t), "1.0.0"), AgentAddr: address, OperatorAddr: proc.FreeAddr(t),
 		Flags: []string{"--agent-url", "https://" + address}, Env: []string{"BECKON_AGENT_BINARIES="},
 	})
@@ -138,7 +138,7 @@ func (n *node) wantNoConnection(proxy, pattern string) {
 func (n *node) waitUntilReady(version string) {
 	n.f.t.Helper()
 	wait.For(n.f.t, "node "+n.Name, func() error {
-		got := cluster.Must(n.f.operator.Server, api.GetNode, api.NodeRequest{Node: n.Name})
+		got := testfleet.Must(n.f.operator.Server, api.GetNode, api.NodeRequest{Node: n.Name})
 		if got.Presence != api.Online || got.AgentVersion != version || got.Health == nil ||
 			!slices.Contains(got.Health.Features, api.FeatureManagedDatabases) {
 			return fmt.Errorf("node is %s with version %s and health %+v", got.Presence, got.AgentVersion, got.Health)

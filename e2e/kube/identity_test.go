@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
@@ -16,7 +16,7 @@ import (
 func (f *fixture) newToken(name string) string {
 	f.t.Helper()
 	req := api.CreateJoinTokenRequest{Name: name, Kubernetes: new(api.KubernetesInstall)}
-	return "join.token=" + cluster.Must(f.server, api.CreateJoinToken, req).Token
+	return "join.token=" + testfleet.Must(f.server, api.CreateJoinToken, req).Token
 }
 
 func (f *fixture) waitForLog(text string) {
@@ -40,7 +40,7 @@ func TestActiveClusterIgnoresAnotherToken(t *testing.T) {
 	f.expectOnlyCluster(id)
 
 	// The unused token must not undo a revocation.
-	cluster.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: id})
+	testfleet.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: id})
 	f.expectQuietCrashLoop("revoked")
 }
 
@@ -49,9 +49,9 @@ func TestRejoinWithoutNoticingRevocation(t *testing.T) {
 	f.connect()
 	old := f.cluster().ID
 	f.release.Pod.Kill()
-	cluster.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: old})
+	testfleet.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: old})
 	// The second pod starts with the stored log level, which must not hide the approval code.
-	cluster.Must(f.server, api.PutSettings, api.PutSettingsRequest{Settings: api.Settings{LogLevel: api.LogError}})
+	testfleet.Must(f.server, api.PutSettings, api.PutSettingsRequest{Settings: api.Settings{LogLevel: api.LogError}})
 	f.release.Set(t, f.newToken(clusterName))
 	f.waitForLog("configuration updated")
 	f.release.StartPod(t)
@@ -97,7 +97,7 @@ func TestServerRestoredFromBeforeTheJoin(t *testing.T) {
 	f.server.Start("")
 	f.expectQuietCrashLoop("does not know this cluster")
 
-	cluster.Must(f.server, api.ResumeFleet, api.ResumeFleetRequest{})
+	testfleet.Must(f.server, api.ResumeFleet, api.ResumeFleetRequest{})
 	f.release.Set(t, f.newToken(clusterName))
 	f.release.Approve(t, f.server)
 	f.waitForSync(fullScope)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
@@ -68,7 +68,7 @@ func (f *fixture) expectHello(c api.Cluster) {
 	if c.Kubernetes == nil || *c.Kubernetes != want {
 		f.t.Fatalf("cluster.Kubernetes = %+v, want %+v", c.Kubernetes, want)
 	}
-	hello := cluster.Must(f.server, api.GetNode, api.NodeRequest{Node: c.ID}).Hello
+	hello := testfleet.Must(f.server, api.GetNode, api.NodeRequest{Node: c.ID}).Hello
 	if hello == nil || !slices.Contains(hello.Capabilities, "chunked-sync") {
 		f.t.Errorf("hello = %+v, want the capability chunked-sync", hello)
 	}
@@ -77,7 +77,7 @@ func (f *fixture) expectHello(c api.Cluster) {
 // expectOnlyCluster checks that id is the fleet's only node and has no duplicate agent.
 func (f *fixture) expectOnlyCluster(id string) {
 	f.t.Helper()
-	nodes := cluster.Must(f.server, api.ListNodes, api.ListNodesRequest{Joined: true}).Items
+	nodes := testfleet.Must(f.server, api.ListNodes, api.ListNodesRequest{Joined: true}).Items
 	if len(nodes) != 1 || nodes[0].ID != id || nodes[0].Status != api.StatusActive || nodes[0].DuplicateAgent != nil {
 		f.t.Errorf("nodes = %+v, want only %s", nodes, id)
 	}
@@ -154,9 +154,9 @@ func TestRevokeAndRejoin(t *testing.T) {
 			f.beckon("cluster", "update", clusterName, "--pause", "pods")
 			old := f.waitForSync(scope)
 
-			cluster.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: old.ID})
+			testfleet.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: old.ID})
 			f.expectQuietCrashLoop("revoked")
-			revoked := cluster.Must(f.server, api.GetCluster, api.ClusterRequest{Cluster: old.ID})
+			revoked := testfleet.Must(f.server, api.GetCluster, api.ClusterRequest{Cluster: old.ID})
 			if revoked.Inventory.State != api.InventoryStale || len(revoked.Inventory.Counts) == 0 {
 				t.Errorf("inventory after revocation = %+v, want it retained and stale", revoked.Inventory)
 			}
@@ -198,19 +198,19 @@ func TestWrongPinDoesNotConsumeToken(t *testing.T) {
 	f.release.StartPod(t)
 	f.expectQuietCrashLoop("CA")
 
-	f.release.Set(t, "server.caSHA256="+cluster.Must(f.server, api.GetCA, api.CARequest{}).SHA256)
+	f.release.Set(t, "server.caSHA256="+testfleet.Must(f.server, api.GetCA, api.CARequest{}).SHA256)
 	f.release.Approve(t, f.server)
 	f.waitForSync(fullScope)
 }
 
 func TestMachineTokenIsRejected(t *testing.T) {
 	f := newFixture(t, withProxy)
-	token := cluster.Must(f.server, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "machine"})
+	token := testfleet.Must(f.server, api.CreateJoinToken, api.CreateJoinTokenRequest{Name: "machine"})
 	f.helmFlags += " --set-string join.token=" + token.Token
 	f.install()
 	f.release.StartPod(t)
 	f.expectQuietCrashLoop("--kubernetes")
-	for _, listed := range cluster.Must(f.server, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items {
+	for _, listed := range testfleet.Must(f.server, api.ListJoinTokens, api.ListJoinTokensRequest{}).Items {
 		if listed.ID == token.ID && listed.State != api.TokenStateUnused {
 			t.Errorf("the machine's token is %s, want unused", listed.State)
 		}
@@ -224,7 +224,7 @@ func TestRenewedCertificateIsStored(t *testing.T) {
 	id := f.cluster().ID
 	f.beckon("ca", "rotate", "--stage")
 	wait.For(t, "the renewal", func() error {
-		_, err := cluster.Call(f.server, api.FinishCA, api.FinishCARequest{})
+		_, err := testfleet.Call(f.server, api.FinishCA, api.FinishCARequest{})
 		return err // FinishCA fails while a node still depends on the old CA
 	})
 
@@ -245,20 +245,20 @@ func TestAppsAreNeverScheduled(t *testing.T) {
 		"by-label": {Labels: api.Labels{"site": "berlin"}},
 	} {
 		app := api.AppDefinition{SingleService: api.SingleService{Image: "nginx"}, Placement: placement}
-		_, err := cluster.Call(f.server, api.DeployApp, api.DeployAppRequest{App: name, AppDefinition: app})
+		_, err := testfleet.Call(f.server, api.DeployApp, api.DeployAppRequest{App: name, AppDefinition: app})
 		if !errors.Is(err, api.WrongNodeKind) && !errors.Is(err, api.NoNodeMatches) {
 			t.Errorf("deploy %s: error = %v, want wrong_node_kind or no_node_matches", name, err)
 		} else if !strings.Contains(err.Error(), "Kubernetes cluster") {
 			t.Errorf("deploy %s: error = %v, want it to explain that clusters do not run apps", name, err)
 		}
 	}
-	_, err := cluster.Call(f.server, api.SendCommand, api.SendCommandRequest{
+	_, err := testfleet.Call(f.server, api.SendCommand, api.SendCommandRequest{
 		Node: id, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 	})
 	if !errors.Is(err, api.WrongNodeKind) {
 		t.Errorf("SendCommand() = %v, want wrong_node_kind", err)
 	}
-	if commands := cluster.Must(f.server, api.ListCommands, api.ListCommandsRequest{}).Items; len(commands) > 0 {
+	if commands := testfleet.Must(f.server, api.ListCommands, api.ListCommandsRequest{}).Items; len(commands) > 0 {
 		t.Errorf("commands = %+v, want none", commands)
 	}
 }

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/helm"
 	"github.com/beckon-fleet/beckon/e2e/harness/kube"
@@ -27,6 +26,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
@@ -41,7 +41,7 @@ var fullScope = api.InventoryScope{Tier: api.KubeTierWorkloads}
 // A fixture is a running server and a Kubernetes cluster with one object of each kind.
 type fixture struct {
 	t       *testing.T
-	server  *cluster.Cluster
+	server  *testfleet.Fleet
 	kube    *kube.Cluster
 	shop    string        // the namespace of the objects
 	release *kube.Release // set by install
@@ -62,7 +62,7 @@ func newFixture(t *testing.T, options ...func(*fixture)) *fixture {
 
 func startFixture(t *testing.T, options ...func(*fixture)) *fixture {
 	t.Helper()
-	f := &fixture{t: t, server: suite.NewCluster(t), kube: kube.FromEnv(t)}
+	f := &fixture{t: t, server: suite.NewFleet(t), kube: kube.FromEnv(t)}
 	for _, option := range options {
 		option(f)
 	}
@@ -95,9 +95,9 @@ func withTestAPI(f *fixture) {
 
 // withServers replaces the server with two that share a PostgreSQL database. It must
 // precede the proxy options.
-func withServers(ha cluster.HAConfig) func(*fixture) {
+func withServers(ha testfleet.HAConfig) func(*fixture) {
 	return func(f *fixture) {
-		f.server = cluster.New(f.t, cluster.Config{
+		f.server = testfleet.New(f.t, testfleet.Config{
 			BinDir: f.server.BinDir, AgentAddr: proc.FreeAddr(f.t), OperatorAddr: proc.FreeAddr(f.t), HA: &ha,
 		})
 	}
@@ -166,7 +166,7 @@ func (f *fixture) connect() {
 
 func (f *fixture) cluster() api.Cluster {
 	f.t.Helper()
-	return cluster.Must(f.server, api.GetCluster, api.ClusterRequest{Cluster: clusterName})
+	return testfleet.Must(f.server, api.GetCluster, api.ClusterRequest{Cluster: clusterName})
 }
 
 // waitFor waits until the server's view of the cluster satisfies ok.
@@ -243,7 +243,7 @@ func (f *fixture) reported() inventory {
 	resources := inventory{}
 	req := api.ListClusterResourcesRequest{Cluster: clusterName, PageRequest: api.PageRequest{Limit: api.MaxPage}}
 	for {
-		page := cluster.Must(f.server, api.ListClusterResources, req)
+		page := testfleet.Must(f.server, api.ListClusterResources, req)
 		for _, r := range page.Items {
 			f.add(resources, r.KubeResourceKey, r.UID, r.Labels)
 		}

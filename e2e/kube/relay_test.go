@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/kube"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
@@ -23,7 +23,7 @@ import (
 func TestRelay(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	server := suite.NewCluster(t)
+	server := suite.NewFleet(t)
 	server.Flags = []string{"--agent-url", agentURL(serverHost), "--heartbeat-interval", "2s"}
 	server.Start("")
 	s := &relaySite{host: newHost(t, firstRelayIP), server: server, kube: kube.New(t)}
@@ -55,7 +55,7 @@ func TestRelay(t *testing.T) {
 // A relaySite is a network with machines and one Kubernetes cluster.
 type relaySite struct {
 	*host
-	server   *cluster.Cluster
+	server   *testfleet.Fleet
 	kube     *kube.Cluster
 	machines []string
 }
@@ -64,7 +64,7 @@ const relayedCluster = "store"
 
 // printedCommand creates a token and returns its command, with hostname in the URL.
 func (s *relaySite) printedCommand(req api.CreateJoinTokenRequest, hostname string) string {
-	command := cluster.Must(s.server, api.CreateJoinToken, req).Command
+	command := testfleet.Must(s.server, api.CreateJoinToken, req).Command
 	return strings.Replace(command, agentURL(serverHost), agentURL(hostname), 1)
 }
 
@@ -97,7 +97,7 @@ func (s *relaySite) approve(name string, agent *proc.Process) {
 		}
 		return nil
 	})
-	cluster.Must(s.server, api.ApproveNode, api.ApproveNodeRequest{Node: name, Code: match[1]})
+	testfleet.Must(s.server, api.ApproveNode, api.ApproveNodeRequest{Node: name, Code: match[1]})
 }
 
 func (s *relaySite) nodes() []string { return append(slices.Clone(s.machines), relayedCluster) }
@@ -106,7 +106,7 @@ func (s *relaySite) waitForNodes(what string, ok func(api.Node) bool) {
 	s.t.Helper()
 	for _, name := range s.nodes() {
 		wait.For(s.t, name+" "+what, func() error {
-			if n := cluster.Must(s.server, api.GetNode, api.NodeRequest{Node: name}); !ok(n) {
+			if n := testfleet.Must(s.server, api.GetNode, api.NodeRequest{Node: name}); !ok(n) {
 				return fmt.Errorf("node is %s with conditions %+v", n.Presence, n.Conditions)
 			}
 			return nil
@@ -126,11 +126,11 @@ func (s *relaySite) wantWorking(step string) {
 	s.t.Helper()
 	s.t.Log(step)
 	for _, name := range s.machines {
-		id := cluster.Must(s.server, api.SendCommand, api.SendCommandRequest{
+		id := testfleet.Must(s.server, api.SendCommand, api.SendCommandRequest{
 			Node: name, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 		}).ID
 		wait.For(s.t, "the command on "+name, func() error {
-			if c := cluster.Must(s.server, api.GetCommand, api.CommandRequest{ID: id}); c.Result == nil {
+			if c := testfleet.Must(s.server, api.GetCommand, api.CommandRequest{ID: id}); c.Result == nil {
 				return fmt.Errorf("command is %s", c.State)
 			}
 			return nil
@@ -139,7 +139,7 @@ func (s *relaySite) wantWorking(step string) {
 	s.kube.API.Apply(kubetest.Pod("default", step))
 	wait.For(s.t, "the pod in the inventory", func() error {
 		req := api.ListClusterResourcesRequest{Cluster: relayedCluster, Kind: "pods", Search: step}
-		if pods := cluster.Must(s.server, api.ListClusterResources, req).Items; len(pods) != 1 {
+		if pods := testfleet.Must(s.server, api.ListClusterResources, req).Items; len(pods) != 1 {
 			return fmt.Errorf("found %d pods named %s", len(pods), step)
 		}
 		return nil
@@ -152,9 +152,9 @@ func (s *relaySite) wantWorking(step string) {
 func (s *relaySite) setFallbackURLs(urls ...string) {
 	s.t.Helper()
 	for _, name := range s.nodes() {
-		settings := cluster.Must(s.server, api.GetNode, api.NodeRequest{Node: name}).Settings
+		settings := testfleet.Must(s.server, api.GetNode, api.NodeRequest{Node: name}).Settings
 		settings.Servers = urls
-		cluster.Must(s.server, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: name, Settings: settings})
+		testfleet.Must(s.server, api.PutNodeSettings, api.PutNodeSettingsRequest{Node: name, Settings: settings})
 	}
 	s.waitForNodes("to apply the fallback URLs", func(n api.Node) bool {
 		return hasCondition(n, api.ConditionConfig, "Applied")

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
@@ -86,8 +86,8 @@ func TestServerLowersTierButCannotRaiseIt(t *testing.T) {
 	f.join("--tier", "1")
 	id := f.waitForSync(api.InventoryScope{Tier: 1}).ID
 
-	_, updateErr := cluster.Call(f.server, api.UpdateCluster, api.UpdateClusterRequest{Cluster: id, Tier: new(2)})
-	_, settingsErr := cluster.Call(f.server, api.PutNodeSettings,
+	_, updateErr := testfleet.Call(f.server, api.UpdateCluster, api.UpdateClusterRequest{Cluster: id, Tier: new(2)})
+	_, settingsErr := testfleet.Call(f.server, api.PutNodeSettings,
 		api.PutNodeSettingsRequest{Node: id, Settings: api.Settings{Tier: new(2)}})
 	if !errors.Is(updateErr, api.TierTooLow) || !errors.Is(settingsErr, api.Invalid) {
 		t.Errorf("errors when raising the tier = %v and %v, want tier_too_low and invalid", updateErr, settingsErr)

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/haproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
@@ -72,7 +72,7 @@ func TestInterruptedSnapshotIsNeverVisible(t *testing.T) {
 	t.Parallel()
 	for database, options := range map[string][]func(*fixture){
 		"sqlite":   {withTestAPI, withInterception},
-		"postgres": {withTestAPI, withServers(cluster.HAConfig{}), withInterception},
+		"postgres": {withTestAPI, withServers(testfleet.HAConfig{}), withInterception},
 	} {
 		t.Run(database+"/agent killed", func(t *testing.T) {
 			f := newFixture(t, options...)
@@ -166,7 +166,7 @@ func TestServerRestore(t *testing.T) {
 	if got := f.cluster().Inventory; got.State == api.InventoryCurrent {
 		t.Errorf("inventory after the restore = %+v, want it stale", got)
 	}
-	cluster.Must(f.server, api.ResumeFleet, api.ResumeFleetRequest{})
+	testfleet.Must(f.server, api.ResumeFleet, api.ResumeFleetRequest{})
 	f.expectDeltas(fullScope)
 	f.expectOnlyCluster(id)
 }
@@ -175,7 +175,7 @@ func TestTwoServers(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []haproxy.Mode{haproxy.Passthrough, haproxy.Termination} {
 		t.Run(string(mode), func(t *testing.T) {
-			f := newFixture(t, withServers(cluster.HAConfig{LoadBalancer: mode}))
+			f := newFixture(t, withServers(testfleet.HAConfig{LoadBalancer: mode}))
 			if f.server.ProxyCA != "" {
 				f.helmFlags += " --set-file proxy.ca=" + f.server.ProxyCA
 			}
@@ -210,7 +210,7 @@ func TestProxyWithPassword(t *testing.T) {
 			f.expectDeltas(fullScope)
 			f.replacePod()
 
-			node := cluster.Must(f.server, api.GetNode, api.NodeRequest{Node: clusterName})
+			node := testfleet.Must(f.server, api.GetNode, api.NodeRequest{Node: clusterName})
 			if signed := node.Proxy != nil; signed != (f.interceptor != nil) {
 				t.Errorf("signed mode = %t, want %t", signed, !signed)
 			}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -62,7 +62,7 @@ func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 		f.waitForConnection(other, homeIP, api.MeshProxyPort)
 
 		f.freezeAgent(other)
-		cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "other"})
+		testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "other"})
 		f.waitForConfirmation()
 		wantPackets(other, vps, vpsIP, false)
 		wantPackets(other, home, homeIP, false)
@@ -72,7 +72,7 @@ func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 	f.step("revoked node", func() {
 		resume := f.freezeAgent(home)
 		wantPackets(home, vps, vpsIP, true)
-		cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
+		testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
 		f.waitForConfirmation()
 		wantPackets(home, vps, vpsIP, false)
 		c.waitFor("http://shop.test", "(404|503)")

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -118,14 +118,14 @@ services:
 
 func (f *fixture) nodeMesh(n *node) api.NodeMesh {
 	f.t.Helper()
-	return cluster.Must(f.Server, api.GetNodeMesh, api.NodeRequest{Node: n.Node.ID})
+	return testfleet.Must(f.Server, api.GetNodeMesh, api.NodeRequest{Node: n.Node.ID})
 }
 
 // waitForTunnel waits until a tunnel has the given state and reason.
 func (f *fixture) waitForTunnel(gateway, n *node, state api.PeerState, reason api.PeerReason) (found api.MeshTunnel) {
 	f.t.Helper()
 	wait.For(f.t, fmt.Sprintf("the tunnel to %s to be %s %s", n.Node.Name, state, reason), func() error {
-		all := cluster.Must(f.Server, api.ListMeshTunnels, api.ListMeshTunnelsRequest{}).Items
+		all := testfleet.Must(f.Server, api.ListMeshTunnels, api.ListMeshTunnelsRequest{}).Items
 		for _, found = range all {
 			if found.Gateway == gateway.Node.Name && found.Node == n.Node.Name &&
 				found.State == state && found.Reason == reason {
@@ -141,7 +141,7 @@ func (f *fixture) waitForTunnel(gateway, n *node, state api.PeerState, reason ap
 func (f *fixture) waitForPeers(n *node, peers, connected int) {
 	f.t.Helper()
 	wait.For(f.t, fmt.Sprintf("%s to have %d of %d peers connected", n.Node.Name, connected, peers), func() error {
-		health := cluster.Must(f.Server, api.GetNode, api.NodeRequest{Node: n.Node.ID}).Health
+		health := testfleet.Must(f.Server, api.GetNode, api.NodeRequest{Node: n.Node.ID}).Health
 		if health == nil || health.Mesh == nil {
 			return errors.New("no mesh health")
 		}
@@ -161,12 +161,12 @@ func (f *fixture) waitForConfirmation() {
 // checkPending returns an error unless exactly the named nodes have yet to confirm.
 func (f *fixture) checkPending(want ...string) error {
 	var got []string
-	for _, n := range cluster.Must(f.Server, api.ListMeshNodes, api.ListMeshNodesRequest{}).Items {
+	for _, n := range testfleet.Must(f.Server, api.ListMeshNodes, api.ListMeshNodesRequest{}).Items {
 		if !n.Applied {
 			got = append(got, n.Node)
 		}
 	}
-	count := cluster.Must(f.Server, api.GetMesh, api.MeshRequest{}).PendingNodes
+	count := testfleet.Must(f.Server, api.GetMesh, api.MeshRequest{}).PendingNodes
 	if !slices.Equal(got, want) || count != len(want) {
 		return fmt.Errorf("pending nodes = %v (count: %d), want %v", got, count, want)
 	}
@@ -183,7 +183,7 @@ func (f *fixture) meshStatus() string {
 func (f *fixture) waitForRoute(host string, ok func(api.RouteSummary) bool) {
 	f.t.Helper()
 	wait.For(f.t, "the status of "+host, func() error {
-		for _, r := range cluster.Must(f.Server, api.ListRoutes, api.ListRoutesRequest{}).Items {
+		for _, r := range testfleet.Must(f.Server, api.ListRoutes, api.ListRoutesRequest{}).Items {
 			if r.Host == host && ok(r) {
 				return nil
 			} else if r.Host == host {

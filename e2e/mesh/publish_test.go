@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/internet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
 	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -104,7 +104,8 @@ func (f *fixture) checkTrafficCounts(c client) {
 	want := []string{`beckon_ingress_requests_total{code="4xx",host="shop.test"} 25`}
 	pattern := regexp.MustCompile(`(?m)^beckon_ingress_requests_total.code="4xx".* [1-9]\d*$`)
 	check := func() error {
-		_, body := cluster.RawCall(f.t, f.Server, f.Server.Token, http.MethodGet, api.GetMetrics.Path, "text/plain", "")
+		_, body := testfleet.RawCall(f.t, f.Server, f.Server.Token,
+			http.MethodGet, api.GetMetrics.Path, "text/plain", "")
 		if got := pattern.FindAllString(string(body), -1); !slices.Equal(got, want) {
 			return fmt.Errorf("metrics = %q, want %q", got, want)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -96,7 +96,7 @@ func TestRestoreChangesNoTunnelsUntilResume(t *testing.T) {
 
 	f.step("revocation while paused", func() {
 		f.freezeAgent(home)
-		cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
+		testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
 		f.waitForPeers(vps, 1, 1)
 		if f.receivesPackets(home, vps, vpsIP) {
 			t.Error("the gateway receives packets from the revoked node")

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testbed"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // This test needs neither Caddy nor Docker. It listens on the proxy port itself.
@@ -20,7 +20,7 @@ func TestTunnelThroughNAT(t *testing.T) {
 
 	home.Node.Process.Kill() // otherwise it would remove its own end of the tunnel
 	f.waitForConnection(vps, address, api.MeshProxyPort)
-	cluster.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
+	testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
 	f.waitForConfirmation()
 	f.wantBlocked("the former gateway", vps.Host, address, api.MeshProxyPort)
 }

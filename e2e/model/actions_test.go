@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // actions implements each step.action.
@@ -78,7 +78,7 @@ var actions = map[string]func(*machine, step) error{
 	},
 	"revoke": func(m *machine, _ step) error {
 		m.revoked = true
-		_, err := simcluster.Call(m.Cluster, api.RevokeNode, api.RevokeNodeRequest{Node: m.node})
+		_, err := simfleet.Call(m.Fleet, api.RevokeNode, api.RevokeNodeRequest{Node: m.node})
 		return ignoreAPIError(err)
 	},
 
@@ -86,7 +86,7 @@ var actions = map[string]func(*machine, step) error{
 	"deploy":        func(m *machine, s step) error { return m.deployStack(changedServices[s.variant], "") },
 	"deploy broken": deployBrokenStack,
 	"rollback": func(m *machine, _ step) error {
-		return m.recordDeploy(simcluster.Call(m.Cluster, api.RollbackApp, api.RollbackAppRequest{App: stackApp}))
+		return m.recordDeploy(simfleet.Call(m.Fleet, api.RollbackApp, api.RollbackAppRequest{App: stackApp}))
 	},
 	"stop":    changeServices(api.StopApp),
 	"start":   changeServices(api.StartApp),
@@ -148,7 +148,7 @@ func updateCommand[Req, Res any](m *machine, s step, e api.Endpoint[Req, Res], r
 	if len(ids) == 0 {
 		return nil
 	}
-	_, err := simcluster.Call(m.Cluster, e, req(ids[len(ids)-1-s.variant%len(ids)]))
+	_, err := simfleet.Call(m.Fleet, e, req(ids[len(ids)-1-s.variant%len(ids)]))
 	return ignoreAPIError(err)
 }
 
@@ -215,7 +215,7 @@ func (m *machine) sendRaw(kind api.AnyKind, payload any) (id string, err error) 
 	if err != nil {
 		return "", err
 	}
-	res, err := simcluster.Call(m.Cluster, api.SendCommand, api.SendCommandRequest{
+	res, err := simfleet.Call(m.Fleet, api.SendCommand, api.SendCommandRequest{
 		Node: m.name, Kind: kind.Name(), Payload: data, ExpiresInS: 45,
 	})
 	return res.ID, err

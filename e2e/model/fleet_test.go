@@ -21,13 +21,13 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // fleet is the system under test, a server and its machines, plus an
 // independent record of what happened to them.
 type fleet struct {
-	*simcluster.Cluster
+	*simfleet.Fleet
 	model            model
 	machines         []*machine
 	serverGeneration atomic.Int64 // incremented when the server is killed or restored
@@ -103,7 +103,7 @@ func (m *machine) start() error {
 	engine := memnet.New()
 	p := &agentProcess{machine: m, done: make(chan struct{})}
 	a, err := agent.New(agent.Config{
-		JitterSeed:      simcluster.JitterSeed(fmt.Sprint(m.name, "/", m.kills)),
+		JitterSeed:      simfleet.JitterSeed(fmt.Sprint(m.name, "/", m.kills)),
 		StateDir:        m.stateDir,
 		DisableLocalAPI: true,
 		Clock:           m.now,

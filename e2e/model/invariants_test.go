@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // violation is an error that identifies a broken invariant.
@@ -143,7 +143,7 @@ func (m *machine) checkDeployOrder() error {
 }
 
 func (f *fleet) listCommands() ([]api.CommandStatus, error) {
-	list, err := simcluster.Call(f.Cluster, api.ListCommands, api.ListCommandsRequest{
+	list, err := simfleet.Call(f.Fleet, api.ListCommands, api.ListCommandsRequest{
 		PageRequest: api.PageRequest{Limit: 200},
 	})
 	return list.Items, err
@@ -248,7 +248,7 @@ func (f *fleet) checkSettled(list []api.CommandStatus) error {
 // checkEvents verifies that the event log contains only valid state
 // transitions.
 func (f *fleet) checkEvents() (violations error) {
-	events, err := simcluster.Call(f.Cluster, api.ListEvents, api.ListEventsRequest{
+	events, err := simfleet.Call(f.Fleet, api.ListEvents, api.ListEventsRequest{
 		PageRequest: api.PageRequest{Limit: 200}, NewestFirst: true,
 	})
 	if err != nil {

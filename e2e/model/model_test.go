@@ -18,7 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -135,8 +135,8 @@ type baseline struct {
 
 func newFleet(t *testing.T, m model, dir string) *fleet {
 	return &fleet{
-		Cluster: &simcluster.Cluster{T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler)},
-		model:   m, acked: map[string]bool{},
+		Fleet: &simfleet.Fleet{T: t, DataDir: filepath.Join(dir, "server"), Log: slog.New(slog.DiscardHandler)},
+		model: m, acked: map[string]bool{},
 		accepted: map[string]api.Outcome{}, acceptedBeforeRestore: map[string]api.Outcome{},
 	}
 }

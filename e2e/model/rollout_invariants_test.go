@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 const (
@@ -88,7 +88,7 @@ func convergeFleet(f *fleet) (err error) {
 	}
 	lastChanges := -1
 	for start := time.Now(); time.Since(start) < timeout; time.Sleep(15 * time.Second) {
-		rollouts := simcluster.Must(f.Cluster, api.ListRollouts, api.ListRolloutsRequest{App: fleetApp}).Items
+		rollouts := simfleet.Must(f.Fleet, api.ListRollouts, api.ListRolloutsRequest{App: fleetApp}).Items
 		if err := f.unblockRollout(rollouts[0]); err != nil {
 			return err
 		}
@@ -212,7 +212,7 @@ func (f *fleet) checkPlacement(rollouts []api.Rollout) (err error) {
 func (f *fleet) checkReported() (err error) {
 	reported := map[string][]string{}
 	req := api.ListDeploymentsRequest{App: fleetApp, PageRequest: api.PageRequest{Limit: 200}}
-	for _, d := range simcluster.Must(f.Cluster, api.ListDeployments, req).Items {
+	for _, d := range simfleet.Must(f.Fleet, api.ListDeployments, req).Items {
 		if !d.State.Settled() {
 			err = errors.Join(err, fmt.Errorf("revision %d is %s on %s", d.Revision, d.State, d.Node))
 		} else if d.State == api.DeploymentRunning {
@@ -235,7 +235,7 @@ func (f *fleet) checkReported() (err error) {
 // was not selected to run the app.
 func (f *fleet) describePlacement() string {
 	var lines []string
-	for _, n := range simcluster.Must(f.Cluster, api.ListPlacement, api.ListPlacementRequest{App: fleetApp}).Items {
+	for _, n := range simfleet.Must(f.Fleet, api.ListPlacement, api.ListPlacementRequest{App: fleetApp}).Items {
 		lines = append(lines, fmt.Sprintf("placement on %s: selected=%t (%s)", n.Node, n.Selected, n.Reason))
 	}
 	return strings.Join(lines, "\n")

@@ -8,7 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // rolloutModel lets the controller manage one stateless app on a changing fleet.
@@ -129,7 +129,7 @@ func rollOut(broken bool) func(*machine, step) error {
 }
 
 func (f *fleet) deployRevision(r revision) error {
-	_, err := simcluster.Call(f.Cluster, api.DeployApp, api.DeployAppRequest{
+	_, err := simfleet.Call(f.Fleet, api.DeployApp, api.DeployAppRequest{
 		App: fleetApp,
 		AppDefinition: api.AppDefinition{
 			SingleService: api.SingleService{Image: r.image, MinReadyS: int(minReady.Seconds())},
@@ -147,18 +147,18 @@ func (f *fleet) deployRevision(r revision) error {
 var latestRollout = api.ChangeRolloutRequest{Rollout: fleetApp}
 
 func (f *fleet) pauseRollout() error {
-	_, err := simcluster.Call(f.Cluster, api.PauseRollout, latestRollout)
+	_, err := simfleet.Call(f.Fleet, api.PauseRollout, latestRollout)
 	return ignoreCodes(err, api.RolloutFinished)
 }
 
 func (f *fleet) resumeRollout(skipFailed bool) error {
-	_, err := simcluster.Call(f.Cluster, api.ResumeRollout,
+	_, err := simfleet.Call(f.Fleet, api.ResumeRollout,
 		api.ResumeRolloutRequest{ChangeRolloutRequest: latestRollout, SkipFailed: skipFailed})
 	return ignoreCodes(err, api.RolloutFinished)
 }
 
 func (f *fleet) cancelRollout() error {
-	_, err := simcluster.Call(f.Cluster, api.CancelRollout, latestRollout)
+	_, err := simfleet.Call(f.Fleet, api.CancelRollout, latestRollout)
 	if err == nil {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -169,7 +169,7 @@ func (f *fleet) cancelRollout() error {
 
 func (m *machine) relabel(labels api.Labels) error {
 	m.labels = labels
-	_, err := simcluster.Call(m.Cluster, api.UpdateNode, api.UpdateNodeRequest{Node: m.node, SetLabels: labels})
+	_, err := simfleet.Call(m.Fleet, api.UpdateNode, api.UpdateNodeRequest{Node: m.node, SetLabels: labels})
 	return err
 }
 
@@ -179,7 +179,7 @@ func drain(m *machine, _ step) error {
 	if m.draining = !m.draining; m.draining {
 		req.Availability = api.Draining
 	}
-	_, err := simcluster.Call(m.Cluster, api.UpdateNode, req)
+	_, err := simfleet.Call(m.Fleet, api.UpdateNode, req)
 	return err
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 const (
@@ -194,13 +194,13 @@ func (m *machine) checkConverged(commands []api.CommandStatus) error {
 // stopped.
 func (m *machine) activeDeployment() (none api.DeploymentReport, err error) {
 	var active []api.DeploymentReport
-	for _, d := range simcluster.Must(m.Cluster, api.ListDeployments, api.ListDeploymentsRequest{}).Items {
+	for _, d := range simfleet.Must(m.Fleet, api.ListDeployments, api.ListDeploymentsRequest{}).Items {
 		if d.State != api.DeploymentFailed && d.State != api.DeploymentReplaced && d.State != api.DeploymentRemoved {
 			active = append(active,
 				api.DeploymentReport{DeploymentID: d.ID, State: d.State, Message: d.Message, Instances: d.Instances})
 		}
 	}
-	for _, o := range simcluster.Must(m.Cluster, api.ListOrphans, api.ListOrphansRequest{}).Items {
+	for _, o := range simfleet.Must(m.Fleet, api.ListOrphans, api.ListOrphansRequest{}).Items {
 		if !m.restored && !m.reverted {
 			return none, fmt.Errorf("%w: revision %d is an orphan", errDiverged, o.Revision)
 		}

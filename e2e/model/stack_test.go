@@ -8,7 +8,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // stackModel manages one multi-service app, called the stack, through the app
@@ -112,7 +112,7 @@ func (m *machine) deployStack(changed []string, broken string) error {
 			images[service] = imageName(service, len(m.operations), service == broken)
 		}
 	}
-	return m.recordDeploy(simcluster.Call(m.Cluster, api.DeployApp, api.DeployAppRequest{
+	return m.recordDeploy(simfleet.Call(m.Fleet, api.DeployApp, api.DeployAppRequest{
 		App: stackApp, AppDefinition: api.AppDefinition{Compose: stackCompose, Variables: images},
 	}))
 }
@@ -128,7 +128,7 @@ func (m *machine) recordDeploy(res api.DeployAppResponse, err error) error {
 	if err != nil {
 		return ignoreCodes(err, api.NotFound, api.NoEarlierRevision)
 	}
-	app, err := simcluster.Call(m.Cluster, api.GetApp, api.AppRequest{App: stackApp})
+	app, err := simfleet.Call(m.Fleet, api.GetApp, api.AppRequest{App: stackApp})
 	d, images := res.Items[0], map[string]string{}
 	for name, service := range app.Spec.Services {
 		images[name] = service.Image
@@ -140,7 +140,7 @@ func (m *machine) recordDeploy(res api.DeployAppResponse, err error) error {
 
 // sendOperation sends a request for the stack other than a deploy.
 func sendOperation[Req any](m *machine, e api.Endpoint[Req, api.AppCommands], req Req, services []string) error {
-	res, err := simcluster.Call(m.Cluster, e, req)
+	res, err := simfleet.Call(m.Fleet, e, req)
 	for _, c := range res.Items {
 		m.operations = append(m.operations, operation{kind: c.Kind, commandID: c.ID, services: services})
 	}

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/proxyenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // addresses holds the run-time values that the routes depend on.
@@ -96,7 +96,7 @@ func TestAgentBehindRealProxies(t *testing.T) {
 	env := proxyenv.New(t)
 	a := addresses{
 		gateway: env.Net.GatewayIP,
-		server:  "https://" + env.Cluster.AgentAddr,
+		server:  "https://" + env.Fleet.AgentAddr,
 		siteCA:  env.CreateCertificate(),
 	}
 	env.StartSquid()
@@ -119,7 +119,7 @@ func TestAgentBehindRealProxies(t *testing.T) {
 	// Squid and HAProxy, the client is Squid.
 	joins := map[string]int{}
 	req := api.ListAuditRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}}
-	for _, e := range cluster.Must(env.Cluster, api.ListAudit, req).Items {
+	for _, e := range testfleet.Must(env.Fleet, api.ListAudit, req).Items {
 		if e.Operation == "POST /agent/v1/join" && e.Outcome == "ok" {
 			joins[e.Address]++
 		}

@@ -21,16 +21,16 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/logbuf"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// canaryFixture tracks every secret in a cluster and collects output to scan.
+// canaryFixture tracks every secret in a fleet and collects output to scan.
 // A canary is a unique secret value that the test searches for to detect leaks.
 type canaryFixture struct {
 	*secretsFixture
@@ -80,7 +80,7 @@ func (fx *canaryFixture) addKeyCanaries() {
 	fx.canaries["node key"] = key
 	// This starts every P-256 private key in PEM, whatever its content.
 	fx.canaries["P-256 key"] = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg"
-	data, err := os.ReadFile(filepath.Join(fx.cluster.DataDir, "secret.key"))
+	data, err := os.ReadFile(filepath.Join(fx.fleet.DataDir, "secret.key"))
 	if err != nil {
 		fx.t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func (fx *canaryFixture) addKeyCanaries() {
 // directory.
 func (fx *canaryFixture) joinStreamReader() (state string) {
 	fx.t.Helper()
-	token := cluster.Must(fx.cluster, api.CreateJoinToken,
+	token := testfleet.Must(fx.fleet, api.CreateJoinToken,
 		api.CreateJoinTokenRequest{Name: "reader", AllowMachineReuse: true})
 	cfg := agent.Config{
 		StateDir: filepath.Join(fx.t.TempDir(), "reader"), Log: slog.New(slog.NewTextHandler(fx.log, nil)),
@@ -104,7 +104,7 @@ func (fx *canaryFixture) joinStreamReader() (state string) {
 		fx.t.Fatal(err)
 	}
 	fx.canaries["join token"], fx.canaries["approval code"] = token.Token, string(joined.ApprovalCode)
-	cluster.Must(fx.cluster, api.ApproveNode, api.ApproveNodeRequest{Node: "reader", Code: joined.ApprovalCode})
+	testfleet.Must(fx.fleet, api.ApproveNode, api.ApproveNodeRequest{Node: "reader", Code: joined.ApprovalCode})
 	transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(fx.t, cfg.StateDir), ForceAttemptHTTP2: true}
 	events, cancel := agentconn.ReadStream(fx.t, transport, agentconn.ReadIdentity(fx.t, cfg.StateDir).Server)
 	done := make(chan struct{})
@@ -129,16 +129,16 @@ func (fx *canaryFixture) joinStreamReader() (state string) {
 func (fx *canaryFixture) storeSourceApp() {
 	fx.t.Helper()
 	const url = "https://git.invalid/shop.git"
-	cluster.Must(fx.cluster, api.PutGitCredential,
+	testfleet.Must(fx.fleet, api.PutGitCredential,
 		api.PutGitCredentialRequest{URL: url, Password: fx.newCanary("git password")})
 	build := &api.BuildSpec{
 		Git:           &api.GitSource{URL: url},
 		BuildSettings: api.BuildSettings{Args: map[string]string{"A": fx.newCanary("build argument")}},
 	}
-	cluster.Must(fx.cluster, api.PutApp, api.PutAppRequest{App: "source-app", AppDefinition: api.AppDefinition{
+	testfleet.Must(fx.fleet, api.PutApp, api.PutAppRequest{App: "source-app", AppDefinition: api.AppDefinition{
 		Placement: api.Placement{Node: "web-1"}, SingleService: api.SingleService{Build: build},
 	}})
-	cluster.Must(fx.cluster, api.PutWebhook,
+	testfleet.Must(fx.fleet, api.PutWebhook,
 		api.PutWebhookRequest{App: "source-app", Secret: fx.newCanary("webhook secret")})
 }
 
@@ -159,7 +159,7 @@ func (fx *canaryFixture) triggerErrors() {
 		},
 	} {
 		for _, body := range bodies {
-			status, text := cluster.RawCall(fx.t, fx.cluster, fx.cluster.Token, http.MethodPost,
+			status, text := testfleet.RawCall(fx.t, fx.fleet, fx.fleet.Token, http.MethodPost,
 				path, "application/json", fmt.Sprintf(body, secret))
 			if status != http.StatusBadRequest {
 				fx.t.Errorf("body %s: status = %d, want 400: %s", body, status, text)
@@ -167,11 +167,11 @@ func (fx *canaryFixture) triggerErrors() {
 			fx.errors = append(fx.errors, text...)
 		}
 	}
-	_, text := cluster.RawCall(fx.t, fx.cluster, "bkn_op_"+secret,
+	_, text := testfleet.RawCall(fx.t, fx.fleet, "bkn_op_"+secret,
 		http.MethodGet, "/api/v1/secrets", "application/json", "")
 	fx.errors = append(fx.errors, text...)
 	password := fx.newCanary("proxy password")
-	join := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"),
+	join := exec.CommandContext(fx.t.Context(), filepath.Join(fx.fleet.BinDir, "beckon-agent"),
 		"join", "--no-run", "--state", filepath.Join(fx.t.TempDir(), "none"),
 		"--url", "https://beckon.invalid", "--token", "bkn_join_"+secret, "--ca-sha256", strings.Repeat("0", 64))
 	join.Env = proc.Environ("HTTPS_PROXY=http://user:" + password + "@127.0.0.1:1")
@@ -194,8 +194,8 @@ func (fx *canaryFixture) triggerErrors() {
 // backup returns the decompressed contents of an unencrypted backup.
 func (fx *canaryFixture) backup() []byte {
 	fx.t.Helper()
-	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon"),
-		"backup", "-", "--data", fx.cluster.DataDir)
+	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.fleet.BinDir, "beckon"),
+		"backup", "-", "--data", fx.fleet.DataDir)
 	cmd.Env = proc.Environ()
 	compressed, err := cmd.Output()
 	if err != nil {
@@ -216,14 +216,14 @@ func (fx *canaryFixture) backup() []byte {
 func (fx *canaryFixture) scanAll(readerState string, pidNames map[int]string) *scanner {
 	fx.t.Helper()
 	s := fx.canaries.newScanner(fx.t)
-	s.scanDir("server", fx.cluster.DataDir)
+	s.scanDir("server", fx.fleet.DataDir)
 	s.scanDir("agent", fx.node.State)
 	s.scanDir("agent", fx.node.State+"-public")
 	s.scanDir("apps", fx.node.State+"-apps")
 	s.scanDir("reader", readerState)
-	s.scanBytes("logs", []byte(fx.cluster.Logs()))
+	s.scanBytes("logs", []byte(fx.fleet.Logs()))
 	s.scanProcesses(pidNames)
-	s.scanAPI(fx.cluster, strings.NewReplacer(
+	s.scanAPI(fx.fleet, strings.NewReplacer(
 		"{node}", "web-1", "{app}/webhook", "source-app/webhook", "{app}", "docker-app", "{secret}", "shop"))
 	fx.mu.Lock()
 	defer fx.mu.Unlock()
@@ -242,12 +242,12 @@ func (fx *canaryFixture) scanAll(readerState string, pidNames map[int]string) *s
 func (fx *canaryFixture) deploy(image string, version int64) map[int]string {
 	fx.t.Helper()
 	container := fx.deployCompose(image)
-	process := cluster.Must(fx.cluster, api.DeployApp, api.DeployAppRequest{
+	process := testfleet.Must(fx.fleet, api.DeployApp, api.DeployAppRequest{
 		WriteOptions: api.WriteOptions{Wait: 45}, App: "process-app",
 		AppDefinition: api.AppDefinition{
 			Placement: api.Placement{Node: "web-1"},
 			SingleService: api.SingleService{
-				Archive: suite.UploadArchive(fx.t, fx.cluster), Command: []string{"./program", "wait", "1h"},
+				Archive: suite.UploadArchive(fx.t, fx.fleet), Command: []string{"./program", "wait", "1h"},
 				Secrets: []string{"shop"}, MinReadyS: 1,
 			},
 		},
@@ -286,7 +286,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	}
 	t.Parallel()
 	fx := newCanaryFixture(newSecretsFixture(t))
-	fx.canaries["operator token"], fx.canaries["file key"] = fx.cluster.Token, fileKeyPrefix
+	fx.canaries["operator token"], fx.canaries["file key"] = fx.fleet.Token, fileKeyPrefix
 	fx.addKeyCanaries()
 	readerState := fx.joinStreamReader()
 	image := fx.startRegistry()
@@ -312,11 +312,11 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	})
 	fx.storeSourceApp()
 	fx.triggerErrors()
-	cluster.Must(fx.cluster, api.SendCommand, api.SendCommandRequest{
+	testfleet.Must(fx.fleet, api.SendCommand, api.SendCommandRequest{
 		Node: "web-1", Kind: api.Diagnostics.Name(), Payload: []byte(`{"stream_duration_s": 1}`),
 	})
 	wait.For(t, "diagnostics to finish", func() error {
-		_, err := cluster.Call(fx.cluster, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
+		_, err := testfleet.Call(fx.fleet, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 		return err
 	})
 	export, diff := "GET "+api.ExportApp.Path, "GET "+api.DiffApp.Path
@@ -336,7 +336,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	job.Process.Kill()
 	job.Wait()
 	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
-	cluster.Must(fx.cluster, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
+	testfleet.Must(fx.fleet, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
 	pidNames = fx.deploy(image, 2)
 	wait.For(t, "the node to erase the deleted secret", func() error {
 		data, err := os.ReadFile(filepath.Join(fx.node.State, "secrets.json"))
@@ -359,7 +359,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 func (fx *canaryFixture) removeApps() {
 	fx.t.Helper()
 	for _, app := range []string{"docker-app", "process-app"} {
-		_, err := cluster.Call(fx.cluster, api.DeleteApp, api.DeleteAppRequest{
+		_, err := testfleet.Call(fx.fleet, api.DeleteApp, api.DeleteAppRequest{
 			WriteOptions: api.WriteOptions{Wait: 45}, App: app,
 		})
 		if err != nil && !errors.Is(err, api.NotFound) {

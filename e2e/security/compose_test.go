@@ -15,10 +15,10 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // canaryCompose uses every way of passing a confidential value to a container.
@@ -58,7 +58,7 @@ func (fx *canaryFixture) startRegistry() (image string) {
 	fx.docker("tag", suite.Image(fx.t), image)
 	fx.docker("push", image)
 	private.Store(true)
-	cluster.Must(fx.cluster, api.PutRegistryLogin, api.PutRegistryLoginRequest{
+	testfleet.Must(fx.fleet, api.PutRegistryLogin, api.PutRegistryLoginRequest{
 		Host: host, Username: "robot", Password: password,
 	})
 	return image
@@ -78,15 +78,15 @@ func (fx *canaryFixture) deployCompose(image string) api.Deployment {
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon"),
+	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.fleet.BinDir, "beckon"),
 		"deploy", "--node", fx.node.Name, "--timeout", "1m")
-	cmd.Dir, cmd.Env = dir, proc.Environ("BECKON_URL="+fx.cluster.URL, "BECKON_TOKEN="+fx.cluster.Token)
+	cmd.Dir, cmd.Env = dir, proc.Environ("BECKON_URL="+fx.fleet.URL, "BECKON_TOKEN="+fx.fleet.Token)
 	cmd.Stdout, cmd.Stderr = fx.log, fx.log
 	if err := cmd.Run(); err != nil {
 		fx.t.Fatalf("beckon deploy: %v\n%s", err, fx.log.String())
 	}
 
-	d := cluster.Must(fx.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "docker-app"}).Items[0]
+	d := testfleet.Must(fx.fleet, api.ListDeployments, api.ListDeploymentsRequest{App: "docker-app"}).Items[0]
 	id := d.Instances[0].ID
 	env := fx.docker("inspect", "--format", "{{.Config.Env}}", id)
 	for name, content := range map[string]string{

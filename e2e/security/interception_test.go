@@ -21,16 +21,16 @@ func TestInterceptingProxySeesNoAppValues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := suite.NewCluster(t)
+	fleet := suite.NewFleet(t)
 	proxy := mitmproxy.New(t, listener, func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, c.AgentAddr)
+		return new(net.Dialer).DialContext(ctx, network, fleet.AgentAddr)
 	})
-	c.Flags = []string{"--allow-signed", "--agent-url", "https://" + listener.Addr().String()}
-	c.Start("")
-	node := c.Join("web-1", "--proxy-ca", proxy.CA)
+	fleet.Flags = []string{"--allow-signed", "--agent-url", "https://" + listener.Addr().String()}
+	fleet.Start("")
+	node := fleet.Join("web-1", "--proxy-ca", proxy.CA)
 	node.Start("")
 
-	fx := newCanaryFixture(&secretsFixture{t: t, cluster: c, node: node})
+	fx := newCanaryFixture(&secretsFixture{t: t, fleet: fleet, node: node})
 	fx.setSecret("shop", api.SetSecretRequest{Values: map[string]string{"A": fx.newCanary("app secret")}})
 	d := fx.deployCompose(fx.startRegistry())
 

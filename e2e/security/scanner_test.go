@@ -18,7 +18,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // canaries maps a description to a unique secret value to search for.
@@ -143,7 +143,7 @@ func (s *scanner) scanProcesses(pidNames map[int]string) {
 
 // scanAPI scans the responses of the operator API's GET endpoints. names fills
 // in path parameters.
-func (s *scanner) scanAPI(c *cluster.Cluster, names *strings.Replacer) {
+func (s *scanner) scanAPI(fleet *testfleet.Fleet, names *strings.Replacer) {
 	s.t.Helper()
 	for _, endpoint := range api.OperatorEndpoints {
 		d := endpoint.Describe()
@@ -156,7 +156,7 @@ func (s *scanner) scanAPI(c *cluster.Cluster, names *strings.Replacer) {
 			if d.Path == api.ListEvents.Path && accept == "text/event-stream" {
 				continue // this stream never ends
 			}
-			status, body := cluster.RawCall(s.t, c, c.Token, http.MethodGet, path, accept, "")
+			status, body := testfleet.RawCall(s.t, fleet, fleet.Token, http.MethodGet, path, accept, "")
 			if status != http.StatusOK {
 				s.t.Errorf("GET %s: status = %d, want 200: %s", path, status, body)
 			}

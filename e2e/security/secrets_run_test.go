@@ -14,23 +14,23 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // secretsFixture is a running server and agent.
 type secretsFixture struct {
-	t       *testing.T
-	cluster *cluster.Cluster
-	node    *cluster.Node
+	t     *testing.T
+	fleet *testfleet.Fleet
+	node  *testfleet.Node
 }
 
 func newSecretsFixture(t *testing.T) *secretsFixture {
-	fx := &secretsFixture{t: t, cluster: suite.NewCluster(t)}
-	fx.cluster.Start("")
-	fx.node = fx.cluster.Join("web-1")
+	fx := &secretsFixture{t: t, fleet: suite.NewFleet(t)}
+	fx.fleet.Start("")
+	fx.node = fx.fleet.Join("web-1")
 	// Let other users reach the agent's socket.
 	if err := os.Chmod(filepath.Dir(filepath.Dir(fx.node.State)), 0o711); err != nil {
 		t.Fatal(err)
@@ -42,12 +42,12 @@ func newSecretsFixture(t *testing.T) *secretsFixture {
 func (fx *secretsFixture) setSecret(name string, req api.SetSecretRequest) {
 	fx.t.Helper()
 	req.Secret = name
-	cluster.Must(fx.cluster, api.SetSecret, req)
+	testfleet.Must(fx.fleet, api.SetSecret, req)
 }
 
 // agentRun returns a beckon-agent run command for the node.
 func (fx *secretsFixture) agentRun(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.cluster.BinDir, "beckon-agent"),
+	cmd := exec.CommandContext(fx.t.Context(), filepath.Join(fx.fleet.BinDir, "beckon-agent"),
 		append([]string{"run", "--state", fx.node.State}, args...)...)
 	cmd.Env = proc.Environ("INHERITED=parent", "PASSWORD=parent")
 	return cmd
@@ -127,7 +127,7 @@ func TestRunWithSecrets(t *testing.T) {
 	}
 	fx.expectExit(1, "unknown user no-such-user", "--secret", "db", "--as", "no-such-user", "--", "env")
 	wait.For(t, "the secret reads to be reported", func() error {
-		secret := cluster.Must(fx.cluster, api.GetSecret, api.SecretRequest{Secret: "db"})
+		secret := testfleet.Must(fx.fleet, api.GetSecret, api.SecretRequest{Secret: "db"})
 		has := func(command string, denied bool) bool {
 			return slices.ContainsFunc(secret.Reads, func(r api.NodeSecretRead) bool {
 				return r.Command == command && r.Denied == denied && r.Node == "web-1" && (denied || r.Version == 1)
@@ -139,7 +139,7 @@ func TestRunWithSecrets(t *testing.T) {
 		return nil
 	})
 
-	fx.cluster.Stop()
+	fx.fleet.Stop()
 	fx.node.Process.Kill()
 	fx.expectExit(1, "cannot reach the local agent", "--secret", "db", "--", "env")
 }

@@ -16,16 +16,16 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // sshHost is a node whose sshd gets its authorized keys from the agent.
 type sshHost struct {
-	*cluster.Node
+	*testfleet.Node
 	t       *testing.T
 	dir     string
 	address string
@@ -50,7 +50,7 @@ AuthorizedKeysCommandUser root
 
 // newSSHHost joins a node under a world-readable directory, like /var/lib, and
 // starts sshd.
-func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
+func newSSHHost(t *testing.T) (*testfleet.Fleet, *sshHost) {
 	t.Helper()
 	const sshd = "/usr/sbin/sshd"
 	if _, err := os.Stat(sshd); err != nil || os.Geteuid() != 0 {
@@ -61,12 +61,12 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	c := cluster.New(t, cluster.Config{
+	fleet := testfleet.New(t, testfleet.Config{
 		BinDir: suite.BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t), StateRoot: dir,
 	})
-	c.Start("")
-	h := &sshHost{Node: c.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
-	binary, err := os.ReadFile(filepath.Join(c.BinDir, "beckon-agent"))
+	fleet.Start("")
+	h := &sshHost{Node: fleet.Join("web-1"), t: t, dir: dir, address: proc.FreeAddr(t)}
+	binary, err := os.ReadFile(filepath.Join(fleet.BinDir, "beckon-agent"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func newSSHHost(t *testing.T) (*cluster.Cluster, *sshHost) {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.sshd.Kill)
-	return c, h
+	return fleet, h
 }
 
 func (h *sshHost) path(name string) string { return filepath.Join(h.dir, name) }
@@ -194,7 +194,7 @@ func newSSHKey(t *testing.T) (ssh.Signer, string) {
 func TestSSHDEnforcesGrants(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	c, h := newSSHHost(t)
+	fleet, h := newSSHHost(t)
 	h.Start("")
 	shortLived, shortKey := newSSHKey(t)
 	longLived, longKey := newSSHKey(t)
@@ -202,8 +202,8 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 	unknown, _ := newSSHKey(t)
 	grant := func(req api.CreateGrantRequest) api.Grant {
 		t.Helper()
-		req.Labels = cluster.Labels
-		return cluster.Must(c, api.CreateGrant, req)
+		req.Labels = testfleet.Labels
+		return testfleet.Must(fleet, api.CreateGrant, req)
 	}
 	h.expectLogin("no grant", "root", shortLived, false)
 	grant(api.CreateGrantRequest{User: "root", Key: shortKey})
@@ -219,7 +219,7 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 	h.expectLogin("as another user", "nobody", shortLived, false)
 	h.expectLogin("with another key", "root", unknown, false)
 	wait.For(t, "the access log", func() error {
-		log, err := cluster.Call(c, api.ListAccessLog, api.ListAccessLogRequest{Node: "web-1"})
+		log, err := testfleet.Call(fleet, api.ListAccessLog, api.ListAccessLogRequest{Node: "web-1"})
 		used := map[string]bool{}
 		for _, u := range log.Items {
 			used[u.GrantID] = true
@@ -229,10 +229,10 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 		}
 		return err
 	})
-	cluster.Must(c, api.RevokeGrant, api.RevokeGrantRequest{Grant: revoked.ID})
+	testfleet.Must(fleet, api.RevokeGrant, api.RevokeGrantRequest{Grant: revoked.ID})
 	h.expectLogin("grant revoked", "root", restricted, false)
 
-	c.Stop()
+	fleet.Stop()
 	h.expectLogin("server down", "root", shortLived, true)
 	h.Process.Kill()
 	h.expectLogin("agent down", "root", shortLived, true)
@@ -251,10 +251,10 @@ func TestSSHDEnforcesGrants(t *testing.T) {
 		t.Errorf("authorized-keys output = %q (error: %v), want an expiry message", output, err)
 	}
 
-	c.Start("")
+	fleet.Start("")
 	h.Start("")
 	h.expectLogin("server restarted", "root", longLived, true)
-	cluster.Must(c, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+	testfleet.Must(fleet, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 	h.expectLogin("node revoked", "root", longLived, false)
 	if _, err := h.Process.Wait(wait.Timeout); err != nil {
 		t.Error(err)

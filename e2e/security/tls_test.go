@@ -24,12 +24,12 @@ func TestTLSScanFindsNoVulnerabilities(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	testenv.Tools(t, "testssl")
 	t.Parallel()
-	c := suite.NewCluster(t)
-	c.Start("")
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
 	report := filepath.Join(t.TempDir(), "report.json")
 	scan := exec.CommandContext(t.Context(),
 		"testssl", "--quiet", "--warnings", "off", "--color", "0", "--jsonfile", report,
-		"--protocols", "--std", "--fs", "--server-defaults", "--vulnerable", c.AgentAddr)
+		"--protocols", "--std", "--fs", "--server-defaults", "--vulnerable", fleet.AgentAddr)
 	output, err := scan.CombinedOutput() // exits nonzero for ignored findings too
 	data, readErr := os.ReadFile(report)
 	if readErr != nil {

@@ -9,16 +9,16 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
 
 const testSSHKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJfSxAbPzjHcBD7sWqMhrlYlgLYcZzzXQMJ5oCkBQbmx"
 
 // grantAccess grants SSH access as user on every node.
-func grantAccess(sc *simcluster.Cluster, user string, ttl time.Duration) {
-	sc.T.Helper()
-	simcluster.Must(sc, api.CreateGrant, api.CreateGrantRequest{
+func grantAccess(sim *simfleet.Fleet, user string, ttl time.Duration) {
+	sim.T.Helper()
+	simfleet.Must(sim, api.CreateGrant, api.CreateGrantRequest{
 		User: user, Key: testSSHKey, ExpiresInS: int(ttl.Seconds()), NodeSelector: api.NodeSelector{AllNodes: true},
 	})
 }
@@ -37,11 +37,11 @@ func authorizedUsers(t *testing.T, cfg agent.Config, users ...string) []string {
 // clock back does not revive an expired grant.
 func TestGrantsExpireWhileOffline(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
-		running := sc.StartAgent(cfg)
-		grantAccess(sc, "hour", time.Hour)
-		grantAccess(sc, "month", 30*24*time.Hour)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{Clock: sim.Now})
+		running := sim.StartAgent(cfg)
+		grantAccess(sim, "hour", time.Hour)
+		grantAccess(sim, "month", 30*24*time.Hour)
 		time.Sleep(time.Minute)
 		expectUsers := func(when string, want ...string) {
 			t.Helper()
@@ -50,7 +50,7 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 			}
 		}
 		expectUsers("initially", "hour", "month")
-		sc.StopServer()
+		sim.StopServer()
 		time.Sleep(50 * time.Minute)
 		expectUsers("after 50 minutes", "hour", "month")
 		time.Sleep(10 * time.Minute)
@@ -60,14 +60,14 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 		expectUsers("after nearly a week without an agent", "month")
 		time.Sleep(2 * time.Minute)
 		expectUsers("after a week")
-		running = sc.StartAgent(cfg)
+		running = sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		expectUsers("after a week, with an agent")
 
-		sc.StartServer()
+		sim.StartServer()
 		time.Sleep(5 * time.Minute)
 		expectUsers("once the server is back", "month")
-		sc.ClockOffset.Add(-int64(10 * 24 * time.Hour))
+		sim.ClockOffset.Add(-int64(10 * 24 * time.Hour))
 		expectUsers("after setting the clock back", "month")
 		running.Stop()
 	})
@@ -76,18 +76,18 @@ func TestGrantsExpireWhileOffline(t *testing.T) {
 // An attacker on the network path cannot restore a revoked grant.
 func TestForgedAccessDocumentIsRejected(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		tamperer := &envelopeTamperer{path: api.GetAccess.Path}
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return tamperer.wrap(sc.Contract.Wrap(next))
+			return tamperer.wrap(sim.Contract.Wrap(next))
 		}
-		running := sc.StartAgent(cfg)
-		grantAccess(sc, "old", time.Hour)
+		running := sim.StartAgent(cfg)
+		grantAccess(sim, "old", time.Hour)
 		time.Sleep(time.Minute)
 		stale := tamperer.last()
-		simcluster.Must(sc, api.RevokeGrant, api.RevokeGrantRequest{Grant: "old"})
-		grantAccess(sc, "new", time.Hour)
+		simfleet.Must(sim, api.RevokeGrant, api.RevokeGrantRequest{Grant: "old"})
+		grantAccess(sim, "new", time.Hour)
 		time.Sleep(time.Minute)
 		for name, forge := range map[string]func(api.Envelope) api.Envelope{
 			"replayed": func(api.Envelope) api.Envelope { return stale },
@@ -102,15 +102,15 @@ func TestForgedAccessDocumentIsRejected(t *testing.T) {
 			},
 			"empty": func(api.Envelope) api.Envelope { return api.Envelope{} },
 		} {
-			before := sc.CountEvents("agent_access_refused")
+			before := sim.CountEvents("agent_access_refused")
 			tamperer.setForge(forge)
 			running.Stop()
-			running = sc.StartAgent(cfg) // fetches the document at startup
+			running = sim.StartAgent(cfg) // fetches the document at startup
 			time.Sleep(time.Minute)
 			if got := authorizedUsers(t, cfg, "old", "new"); !slices.Equal(got, []string{"new"}) {
 				t.Errorf("%s: authorized users = %v, want [new]", name, got)
 			}
-			if reported := sc.CountEvents("agent_access_refused") - before; reported != 1 {
+			if reported := sim.CountEvents("agent_access_refused") - before; reported != 1 {
 				t.Errorf("%s: got %d rejection events, want 1", name, reported)
 			}
 		}
@@ -121,16 +121,16 @@ func TestForgedAccessDocumentIsRejected(t *testing.T) {
 // left authorizes no one.
 func TestAccessFollowsRestoreAndLeave(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		departing, _ := sc.Join("web-2", agent.Config{})
-		grantAccess(sc, "kept", 24*time.Hour)
-		sc.StopServer()
-		backup := durabletest.Copy(t, sc.DataDir)
-		sc.StartServer()
-		sc.StartAgent(cfg)
-		sc.StartAgent(departing)
-		grantAccess(sc, "lost", 24*time.Hour)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		departing, _ := sim.Join("web-2", agent.Config{})
+		grantAccess(sim, "kept", 24*time.Hour)
+		sim.StopServer()
+		backup := durabletest.Copy(t, sim.DataDir)
+		sim.StartServer()
+		sim.StartAgent(cfg)
+		sim.StartAgent(departing)
+		grantAccess(sim, "lost", 24*time.Hour)
 		time.Sleep(time.Minute)
 		if got := authorizedUsers(t, cfg, "kept", "lost"); len(got) != 2 {
 			t.Errorf("authorized users = %v, want [kept lost]", got)
@@ -141,9 +141,9 @@ func TestAccessFollowsRestoreAndLeave(t *testing.T) {
 		if got := authorizedUsers(t, departing, "kept", "lost"); len(got) > 0 {
 			t.Errorf("authorized users after leaving = %v, want none", got)
 		}
-		sc.StopServer()
-		sc.DataDir = backup
-		sc.StartServer()
+		sim.StopServer()
+		sim.DataDir = backup
+		sim.StartServer()
 		time.Sleep(time.Minute)
 		if got := authorizedUsers(t, cfg, "kept", "lost"); !slices.Equal(got, []string{"kept"}) {
 			t.Errorf("authorized users after the restore = %v, want [kept]", got)

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 func TestOfflineAlertSurvivesRestartAndRestore(t *testing.T) {
@@ -42,45 +42,45 @@ func TestOfflineAlertSurvivesRestartAndRestore(t *testing.T) {
 			}
 		}
 
-		sc := simcluster.New(t)
-		sc.Notify = &http.Transport{DialContext: network.Dial}
-		sc.StartServer()
-		simcluster.Must(sc, api.PutAlertChannel, api.PutAlertChannelRequest{Name: "ops", URL: "generic+http://hook"})
+		sim := simfleet.New(t)
+		sim.Notify = &http.Transport{DialContext: network.Dial}
+		sim.StartServer()
+		simfleet.Must(sim, api.PutAlertChannel, api.PutAlertChannelRequest{Name: "ops", URL: "generic+http://hook"})
 		// The agent measures the real disk, which may be full.
-		simcluster.Must(sc, api.UpdateAlertRule,
+		simfleet.Must(sim, api.UpdateAlertRule,
 			api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, Enabled: new(false)})
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		running := sc.StartAgent(cfg)
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		running.Stop()
 		time.Sleep(3 * time.Minute)
-		c := simcluster.Must(sc, api.ListAlertChannels, api.ListAlertChannelsRequest{}).Items[0]
+		c := simfleet.Must(sim, api.ListAlertChannels, api.ListAlertChannelsRequest{}).Items[0]
 		if c.Pending != 1 || c.LastError != "the service returned HTTP 503 Service Unavailable" {
 			t.Fatalf("channel = %+v, want one pending notification and a failed attempt", c)
 		}
-		backup := sc.Backup()
+		backup := sim.Backup()
 
-		sc.StopServer()
+		sim.StopServer()
 		available.Store(true)
-		sc.StartServer()
+		sim.StartServer()
 		expect(4*time.Minute, "[Beckon] Node web-1 is offline")
 
-		sc.Restore(backup) // contains the notification that has since been delivered
+		sim.Restore(backup) // contains the notification that has since been delivered
 		expect(4 * time.Minute)
 
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		expect(2*time.Minute, "[Beckon] Resolved: Node web-1 is offline")
 
-		sc.StopServer()
+		sim.StopServer()
 		time.Sleep(10 * time.Minute)
-		sc.StartServer()
+		sim.StartServer()
 		expect(4 * time.Minute)
-		for _, rule := range simcluster.Must(sc, api.ListAlertRules, api.ListAlertRulesRequest{}).Items {
+		for _, rule := range simfleet.Must(sim, api.ListAlertRules, api.ListAlertRulesRequest{}).Items {
 			if want := rule.Kind != api.AlertDiskNearlyFull; rule.Enabled != want {
 				t.Errorf("restored rule %s: enabled = %t, want %t", rule.Kind, rule.Enabled, want)
 			}
 		}
-		alerts := simcluster.Must(sc, api.ListAlerts, api.ListAlertsRequest{}).Items
+		alerts := simfleet.Must(sim, api.ListAlerts, api.ListAlertsRequest{}).Items
 		if len(alerts) != 1 || alerts[0].State != api.AlertResolved {
 			t.Errorf("alerts = %+v, want one that is resolved", alerts)
 		}

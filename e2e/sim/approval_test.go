@@ -10,7 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -21,33 +21,33 @@ func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := simcluster.New(t)
+		sim := simfleet.New(t)
 		var log bytes.Buffer
-		sc.Log = slog.New(slog.NewTextHandler(&log, nil))
-		sc.StartServer()
-		_, replaced := sc.Join("web-1", agent.Config{})
-		cfg, joined := sc.JoinWithToken(api.CreateJoinTokenRequest{Replaces: "web-1"}, agent.Config{})
+		sim.Log = slog.New(slog.NewTextHandler(&log, nil))
+		sim.StartServer()
+		_, replaced := sim.Join("web-1", agent.Config{})
+		cfg, joined := sim.JoinWithToken(api.CreateJoinTokenRequest{Replaces: "web-1"}, agent.Config{})
 		if joined.ApprovalCode == "" || joined.Name == "web-1" {
 			t.Fatalf("Join() = %+v, want an approval code and a temporary name", joined)
 		}
 		for range 6 {
-			running := sc.StartAgent(cfg)
+			running := sim.StartAgent(cfg)
 			time.Sleep(time.Minute)
 			running.Stop()
-			sc.StopServer() // simulating 12 hours of server timers would be slow
+			sim.StopServer() // simulating 12 hours of server timers would be slow
 			time.Sleep(12 * time.Hour)
-			sc.StartServer()
+			sim.StartServer()
 		}
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(time.Hour + time.Minute)
 
-		n := sc.Node(joined.NodeID)
+		n := sim.Node(joined.NodeID)
 		if n.Status != api.StatusAwaitingApproval || n.Presence != api.Online ||
 			time.Until(*n.CertificateExpiresAt) < 10*time.Hour {
 			t.Errorf("node is %s and %s, certificate expires %v; want it unapproved, online and renewed",
 				n.Status, n.Presence, n.CertificateExpiresAt)
 		}
-		if n := sc.Node("web-1"); n.Status != api.StatusActive || n.ID != replaced.NodeID {
+		if n := sim.Node("web-1"); n.Status != api.StatusActive || n.ID != replaced.NodeID {
 			t.Errorf("old node status before approval = %s, want active", n.Status)
 		}
 		synctest.Wait() // avoids a data race on log
@@ -62,8 +62,8 @@ func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
 			t.Errorf("ReadStatus() = %+v, %v, want the approval code", s, err)
 		}
 
-		simcluster.Must(sc, api.ApproveNode, api.ApproveNodeRequest{Node: joined.NodeID, Code: joined.ApprovalCode})
-		c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
+		simfleet.Must(sim, api.ApproveNode, api.ApproveNodeRequest{Node: joined.NodeID, Code: joined.ApprovalCode})
+		c := simfleet.Must(sim, api.SendCommand, api.SendCommandRequest{
 			WriteOptions: api.WriteOptions{Wait: 10},
 			Node:         "web-1",
 			Kind:         "stop",
@@ -73,7 +73,7 @@ func TestNodeCanBeApprovedDaysAfterJoining(t *testing.T) {
 			c.AckedAt == nil || c.AckedAt.Sub(c.CreatedAt) > time.Second {
 			t.Errorf("command = %+v, want it acked by the new node within 1s and finished", c)
 		}
-		if n := sc.Node(replaced.NodeID); n.Status != api.StatusRevoked {
+		if n := sim.Node(replaced.NodeID); n.Status != api.StatusRevoked {
 			t.Errorf("old node status after approval = %s, want revoked", n.Status)
 		}
 		if s, err := agent.ReadStatus(cfg); err != nil || s.ApprovalCode != "" || s.Name != "web-1" {

@@ -17,18 +17,18 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/logbuf"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// faultFixture is a cluster with one node, web-1, whose requests pass through a
+// faultFixture is a fleet with one node, web-1, whose requests pass through a
 // fault injector and whose log is captured.
 type faultFixture struct {
-	*simcluster.Cluster
+	*simfleet.Fleet
 	cfg    agent.Config
 	faults *faultnet.Injector
 	log    *logbuf.Buffer
-	agent  *simcluster.Agent // nil if faultHooks.noAgent is set
+	agent  *simfleet.Agent // nil if faultHooks.noAgent is set
 }
 
 // maxBackoff returns the longest time an agent may wait before retrying after
@@ -43,14 +43,14 @@ func maxBackoff(bad faultnet.BadResponse) time.Duration {
 func testBadResponses(t *testing.T, endpoint api.AnyEndpoint, cfg agent.Config, hooks func(*faultFixture) faultHooks) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		fx := &faultFixture{Cluster: sc, log: &logbuf.Buffer{}}
-		fx.cfg, _ = sc.Join("web-1", cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		fx := &faultFixture{Fleet: sim, log: &logbuf.Buffer{}}
+		fx.cfg, _ = sim.Join("web-1", cfg)
 		fx.cfg.Log = slog.New(slog.NewTextHandler(fx.log, nil))
-		fx.cfg, fx.faults = sc.InjectFaults(fx.cfg)
+		fx.cfg, fx.faults = sim.InjectFaults(fx.cfg)
 		h := hooks(fx)
 		if !h.noAgent {
-			fx.agent = sc.StartAgent(fx.cfg)
+			fx.agent = sim.StartAgent(fx.cfg)
 			time.Sleep(time.Minute)
 		}
 		for _, bad := range badResponses() {
@@ -139,21 +139,21 @@ func (fx *faultFixture) expectLogged(bad faultnet.BadResponse) {
 // A bad response does not complete a join, and the token remains usable.
 func TestBadJoinResponses(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		faults, log := faultnet.New(), &logbuf.Buffer{}
 		t.Cleanup(faults.Close)
 		for _, bad := range badResponses() {
-			token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{
+			token := simfleet.Must(sim, api.CreateJoinToken, api.CreateJoinTokenRequest{
 				AllowMachineReuse: true, AutoApprove: true,
 			})
 			cfg := agent.Config{
 				StateDir:      filepath.Join(t.TempDir(), "state"),
-				Dial:          sc.DialFromAgent,
+				Dial:          sim.DialFromAgent,
 				WrapTransport: faults.Wrap,
 				Log:           slog.New(slog.NewTextHandler(log, nil)),
 			}
 			opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
-			fx := &faultFixture{Cluster: sc, log: log}
+			fx := &faultFixture{Fleet: sim, log: log}
 			faults.Inject(api.Join, bad.Handler)
 			before := faults.Requests(api.Join, time.Time{})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -371,20 +371,20 @@ func TestBadRenewResponses(t *testing.T) {
 // delivered once the limit is lifted.
 func TestBlockedResultIsReportedAndRetained(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		cfg, faults := sc.InjectFaults(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		cfg, faults := sim.InjectFaults(cfg)
 		faults.Inject(api.PostResult, faultnet.Respond(413, "text/html", "Too large"))
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		id := sc.SendCommand("web-1").ID
+		id := sim.SendCommand("web-1").ID
 		time.Sleep(time.Minute)
-		if got := sc.CountEvents("agent_request_too_large"); got != 1 {
+		if got := sim.CountEvents("agent_request_too_large"); got != 1 {
 			t.Errorf("got %d agent_request_too_large events, want 1", got)
 		}
 		faults.Reset()
 		time.Sleep(time.Minute)
-		if c := sc.Command(id); c.Result == nil {
+		if c := sim.Command(id); c.Result == nil {
 			t.Errorf("command is %s and has no result", c.State)
 		}
 	})

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -30,18 +30,18 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{Clock: func() time.Time { return time.Now().Add(skew) }})
-				running := sc.StartAgent(cfg)
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{Clock: func() time.Time { return time.Now().Add(skew) }})
+				running := sim.StartAgent(cfg)
 				time.Sleep(time.Minute)
-				n := sc.Node("web-1")
+				n := sim.Node("web-1")
 				cond := conditionOf(t, n, api.ConditionClock)
 				if n.ClockSkewS == nil || *n.ClockSkewS != int64(skew/time.Second) ||
 					(cond.Status == api.ConditionTrue) != (skew.Abs() <= api.MaxSkew) {
 					t.Errorf("reported skew or clock condition does not match a skew of %v: %+v", skew, cond)
 				}
 				startBy := time.Now().Add(time.Minute)
-				c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
+				c := simfleet.Must(sim, api.SendCommand, api.SendCommandRequest{
 					WriteOptions: api.WriteOptions{Wait: 10},
 					Node:         "web-1",
 					Kind:         "stop",
@@ -52,12 +52,12 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 					t.Errorf("command is %s (%s), want it started in time and finished", c.State, c.Reason)
 				}
 				running.Stop()
-				sc.StopServer()
+				sim.StopServer()
 				time.Sleep(14 * time.Hour) // renewal is due after half the certificate's lifetime
-				sc.StartServer()
-				sc.StartAgent(cfg)
+				sim.StartServer()
+				sim.StartAgent(cfg)
 				time.Sleep(time.Minute)
-				n = sc.Node("web-1")
+				n = sim.Node("web-1")
 				if n.Presence != api.Online || time.Until(*n.CertificateExpiresAt) < 23*time.Hour {
 					t.Errorf("node is %s, certificate expires %v; want online and renewed",
 						n.Presence, n.CertificateExpiresAt)
@@ -72,7 +72,7 @@ func TestAgentToleratesClockSkew(t *testing.T) {
 // agent accept an expired certificate.
 func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		faults, replays := faultnet.New(), 0
 		t.Cleanup(faults.Close)
 		faults.Inject(api.GetTrust, func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
@@ -88,12 +88,12 @@ func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
+		token := simfleet.Must(sim, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 		cfg := agent.Config{
 			StateDir:      filepath.Join(t.TempDir(), "state"),
-			Dial:          sc.DialFromAgent,
+			Dial:          sim.DialFromAgent,
 			WrapTransport: faults.Wrap,
-			Log:           sc.Log,
+			Log:           sim.Log,
 			Clock:         func() time.Time { return time.Now().AddDate(2, 0, 0) },
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -109,18 +109,19 @@ func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 // renew within a minute of resuming, even if its certificate has expired.
 func TestCertificateRenewedAfterSuspend(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{Clock: sim.Now})
+		sim.StartAgent(cfg)
 		suspendDuration := 13*time.Hour + 15*time.Minute // later than any jittered renewal time
 		jumps := []time.Duration{
 			0, suspendDuration, suspendDuration, -2 * time.Hour, 30 * time.Hour, 6 * 24 * time.Hour,
 		}
 		for _, jump := range jumps {
-			sc.ClockOffset.Add(int64(jump))
+			sim.ClockOffset.Add(int64(jump))
 			time.Sleep(time.Minute)
-			n := sc.Node("web-1")
-			if remaining := n.CertificateExpiresAt.Sub(sc.Now()); n.Presence != api.Online || remaining < 12*time.Hour {
+			n := sim.Node("web-1")
+			if remaining := n.CertificateExpiresAt.Sub(sim.Now()); n.Presence != api.Online ||
+				remaining < 12*time.Hour {
 				t.Errorf("after a clock jump of %v: node is %s, certificate valid for %v; want online and 12h",
 					jump, n.Presence, remaining)
 			}
@@ -131,16 +132,16 @@ func TestCertificateRenewedAfterSuspend(t *testing.T) {
 // A certificate that expires during a server outage is renewed afterward.
 func TestCertificateExpiresDuringOutage(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{Clock: sc.Now})
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{Clock: sim.Now})
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		sc.StopServer()
-		sc.ClockOffset.Add(int64(api.CertificateTTL))
+		sim.StopServer()
+		sim.ClockOffset.Add(int64(api.CertificateTTL))
 		time.Sleep(10 * time.Minute)
-		sc.StartServer()
+		sim.StartServer()
 		time.Sleep(time.Minute)
-		if n := sc.Node("web-1"); n.Presence != api.Online || n.CertificateExpiresAt.Sub(sc.Now()) < 23*time.Hour {
+		if n := sim.Node("web-1"); n.Presence != api.Online || n.CertificateExpiresAt.Sub(sim.Now()) < 23*time.Hour {
 			t.Errorf("node is %s, certificate expires %v; want online and renewed", n.Presence, n.CertificateExpiresAt)
 		}
 	})
@@ -166,10 +167,10 @@ func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
 	for code, body := range bodies {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, joined := sc.Join("web-1", agent.Config{})
-				cfg, faults := sc.InjectFaults(cfg)
-				running := sc.StartAgent(cfg)
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, joined := sim.Join("web-1", agent.Config{})
+				cfg, faults := sim.InjectFaults(cfg)
+				running := sim.StartAgent(cfg)
 				time.Sleep(time.Minute)
 				status := code.Status()
 				if code.Description() == "" {
@@ -186,10 +187,10 @@ func TestAgentKeepsIdentityAfterServerErrors(t *testing.T) {
 					t.Errorf("agent exited: %v", running.Stop())
 				default:
 				}
-				if n := sc.Node("web-1"); n.Presence != api.Online || n.ID != joined.NodeID {
+				if n := sim.Node("web-1"); n.Presence != api.Online || n.ID != joined.NodeID {
 					t.Errorf("node %s is %s, want %s online", n.ID, n.Presence, joined.NodeID)
 				}
-				sc.ExpectAck("web-1", "after recovery", 10*time.Second)
+				sim.ExpectAck("web-1", "after recovery", 10*time.Second)
 			})
 		})
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
@@ -40,26 +40,26 @@ func deployRequest(node string) api.SendCommandRequest {
 // already queued. Removing the setting restores the original tier.
 func TestLoweredTierAppliesToQueuedCommands(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{Tier: new(2)})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{Tier: new(2)})
 		req := deployRequest("web-1")
 		req.Wait = 0
-		queued := simcluster.Must(sc, api.SendCommand, req)
-		sc.SetSettings("web-1", api.Settings{Tier: new(1)})
-		sc.StartAgent(cfg)
+		queued := simfleet.Must(sim, api.SendCommand, req)
+		sim.SetSettings("web-1", api.Settings{Tier: new(1)})
+		sim.StartAgent(cfg)
 		time.Sleep(time.Second)
-		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: queued.ID})
+		c := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: queued.ID})
 		if c.State != api.Rejected || c.Result.Reason != "tier_too_low" || !c.NeverRan {
 			t.Errorf("queued command is %s: %+v, want rejected with tier_too_low", c.State, c.Result)
 		}
-		if _, err := simcluster.Call(sc, api.SendCommand, deployRequest("web-1")); !errors.Is(err, api.TierTooLow) {
+		if _, err := simfleet.Call(sim, api.SendCommand, deployRequest("web-1")); !errors.Is(err, api.TierTooLow) {
 			t.Errorf("SendCommand() = %v, want tier_too_low", err)
 		}
-		sc.ExpectConfigApplied("web-1")
-		sc.SetSettings("web-1", api.Settings{})
+		sim.ExpectConfigApplied("web-1")
+		sim.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Second)
-		sc.ExpectConfigApplied("web-1")
-		if c := simcluster.Must(sc, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
+		sim.ExpectConfigApplied("web-1")
+		if c := simfleet.Must(sim, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
 			t.Errorf("deploy at the original tier is %s: %+v, want failed", c.State, c.Result)
 		}
 	})
@@ -69,16 +69,16 @@ func TestLoweredTierAppliesToQueuedCommands(t *testing.T) {
 // survive a restart while the server is down.
 func TestSettingsApplyLiveAndPersist(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		cfg.Level = new(slog.LevelVar)
-		running := sc.StartAgent(cfg)
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug, MetricsIntervalS: 600})
+		sim.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug, MetricsIntervalS: 600})
 		time.Sleep(15 * time.Second)
-		sampledAt := sc.Node("web-1").Metrics.TakenAt
+		sampledAt := sim.Node("web-1").Metrics.TakenAt
 		time.Sleep(8 * time.Minute)
-		if n := sc.Node("web-1"); !n.Metrics.TakenAt.Equal(sampledAt) || !n.Metrics.Current {
+		if n := sim.Node("web-1"); !n.Metrics.TakenAt.Equal(sampledAt) || !n.Metrics.Current {
 			t.Errorf("metrics sampled at %v and %v, want one current sample per 10 minutes",
 				sampledAt, n.Metrics.TakenAt)
 		}
@@ -86,16 +86,16 @@ func TestSettingsApplyLiveAndPersist(t *testing.T) {
 			t.Errorf("log level = %v, want DEBUG", got)
 		}
 		running.Stop()
-		sc.StopServer()
+		sim.StopServer()
 		cfg.Level = new(slog.LevelVar)
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		if got := cfg.Level.Level(); got != slog.LevelDebug {
 			t.Errorf("log level after restart = %v, want DEBUG", got)
 		}
-		sc.StartServer()
-		sc.SetSettings("web-1", api.Settings{})
+		sim.StartServer()
+		sim.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Minute)
-		n := sc.Node("web-1")
+		n := sim.Node("web-1")
 		if time.Since(n.Metrics.TakenAt) > 41*time.Second || cfg.Level.Level() != slog.LevelInfo {
 			t.Errorf("metrics age = %v, log level = %v; want the defaults restored",
 				time.Since(n.Metrics.TakenAt), cfg.Level.Level())
@@ -187,23 +187,23 @@ func (tt tamperTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // modified one, an old one or another node's.
 func TestForgedConfigIsRejected(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		otherCfg, _ := sc.Join("web-2", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		otherCfg, _ := sim.Join("web-2", agent.Config{})
 		tamperer, otherTamperer := &envelopeTamperer{}, &envelopeTamperer{}
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return tamperer.wrap(sc.Contract.Wrap(next))
+			return tamperer.wrap(sim.Contract.Wrap(next))
 		}
 		otherCfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return otherTamperer.wrap(sc.Contract.Wrap(next))
+			return otherTamperer.wrap(sim.Contract.Wrap(next))
 		}
-		sc.SetSettings("web-2", api.Settings{Tier: new(0)})
-		sc.SetSettings("web-1", api.Settings{Tier: new(0)})
-		sc.StartAgent(otherCfg)
-		running := sc.StartAgent(cfg)
+		sim.SetSettings("web-2", api.Settings{Tier: new(0)})
+		sim.SetSettings("web-1", api.Settings{Tier: new(0)})
+		sim.StartAgent(otherCfg)
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		stale, otherNode := tamperer.last(), otherTamperer.last()
-		sc.SetSettings("web-1", api.Settings{})
+		sim.SetSettings("web-1", api.Settings{})
 		time.Sleep(time.Minute)
 
 		for label, forge := range map[string]func(api.Envelope) api.Envelope{
@@ -220,21 +220,21 @@ func TestForgedConfigIsRejected(t *testing.T) {
 			"wrong node": func(api.Envelope) api.Envelope { return otherNode },
 			"empty":      func(api.Envelope) api.Envelope { return api.Envelope{} },
 		} {
-			before := sc.CountEvents("agent_config_refused")
+			before := sim.CountEvents("agent_config_refused")
 			tamperer.setForge(forge)
 			running.Stop()
 			time.Sleep(time.Minute)
-			running = sc.StartAgent(cfg) // fetches the config at startup
+			running = sim.StartAgent(cfg) // fetches the config at startup
 			time.Sleep(time.Minute)
-			if c := simcluster.Must(sc, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
+			if c := simfleet.Must(sim, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
 				t.Errorf("%s: agent applied the forged config: deploy is %s, %+v", label, c.State, c.Result)
 			}
-			if reported := sc.CountEvents("agent_config_refused") - before; reported != 1 {
+			if reported := sim.CountEvents("agent_config_refused") - before; reported != 1 {
 				t.Errorf("%s: got %d rejection events, want 1", label, reported)
 			}
 		}
 		tamperer.setForge(nil)
-		sc.SetSettings("web-1", api.Settings{Tier: new(1)})
+		sim.SetSettings("web-1", api.Settings{Tier: new(1)})
 		time.Sleep(time.Second)
 		if seen := tamperer.last(); !strings.Contains(seen.Data, `"tier":1`) {
 			t.Errorf("last fetched config = %s, want tier 1", seen.Data)
@@ -250,21 +250,21 @@ func TestAgentAcceptsConfigFromRestoredServer(t *testing.T) {
 		"correct clock": 0, "clock behind": -api.CertificateBackdate + time.Minute,
 	} {
 		t.Run(name, func(t *testing.T) {
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{})
-				sc.StopServer()
-				backup := durabletest.Copy(t, sc.DataDir)
-				sc.StartServer()
-				sc.StartAgent(cfg)
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{})
+				sim.StopServer()
+				backup := durabletest.Copy(t, sim.DataDir)
+				sim.StartServer()
+				sim.StartAgent(cfg)
 				time.Sleep(time.Minute)
-				sc.SetSettings("web-1", api.Settings{Tier: new(0)})
+				sim.SetSettings("web-1", api.Settings{Tier: new(0)})
 				time.Sleep(time.Second)
-				sc.StopServer()
-				sc.DataDir = backup
-				sc.ClockOffset.Add(int64(skew))
-				sc.StartServer()
+				sim.StopServer()
+				sim.DataDir = backup
+				sim.ClockOffset.Add(int64(skew))
+				sim.StartServer()
 				time.Sleep(time.Minute)
-				if c := simcluster.Must(sc, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
+				if c := simfleet.Must(sim, api.SendCommand, deployRequest("web-1")); c.State != api.Failed {
 					t.Errorf("agent kept the tier set after the backup: deploy is %s, %+v", c.State, c.Result)
 				}
 			})
@@ -272,9 +272,9 @@ func TestAgentAcceptsConfigFromRestoredServer(t *testing.T) {
 	}
 }
 
-// movableServer is a cluster whose server is reachable only at addr.
+// movableServer is a fleet whose server is reachable only at addr.
 type movableServer struct {
-	*simcluster.Cluster
+	*simfleet.Fleet
 	mu   sync.Mutex
 	addr string
 }
@@ -305,55 +305,55 @@ func TestAgentFailsOverToNewServerAddress(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := &movableServer{Cluster: simcluster.New(t), addr: "server:443"}
-		sc.StartServer()
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		cfg.Dial = sc.dial
-		running := sc.StartAgent(cfg)
+		sim := &movableServer{Fleet: simfleet.New(t), addr: "server:443"}
+		sim.StartServer()
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		cfg.Dial = sim.dial
+		running := sim.StartAgent(cfg)
 		expectConnected := func(label, wantURL string) {
 			t.Helper()
 			time.Sleep(2 * time.Minute)
-			if n := sc.Node("web-1"); n.Presence != api.Online {
+			if n := sim.Node("web-1"); n.Presence != api.Online {
 				t.Errorf("%s: presence = %s, want online", label, n.Presence)
 			}
-			sc.ExpectTransport("web-1", label, "stream", "")
+			sim.ExpectTransport("web-1", label, "stream", "")
 			if status, err := agent.ReadStatus(cfg); err != nil || status.Server != wantURL {
 				t.Errorf("%s: server URL = %s (error: %v), want %s", label, status.Server, err, wantURL)
 			}
 		}
 		expectConnected("initially", "https://server")
-		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{
+		simfleet.Must(sim.Fleet, api.PutSettings, api.PutSettingsRequest{
 			Settings: api.Settings{Servers: []string{"https://wrong", "https://new:8443"}},
 		})
 		expectConnected("alternatives announced", "https://server")
-		sc.moveTo("new:8443")
+		sim.moveTo("new:8443")
 		expectConnected("moved", "https://new:8443")
 
 		running.Stop()
 		time.Sleep(time.Minute)
-		running = sc.StartAgent(cfg)
+		running = sim.StartAgent(cfg)
 		time.Sleep(time.Second)
-		if n := sc.Node("web-1"); time.Since(*n.LastSeenAt) > 2*time.Second {
+		if n := sim.Node("web-1"); time.Since(*n.LastSeenAt) > 2*time.Second {
 			t.Errorf("restarted agent did not try the last working address first: last seen %v ago",
 				time.Since(*n.LastSeenAt))
 		}
-		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{
+		simfleet.Must(sim.Fleet, api.PutSettings, api.PutSettingsRequest{
 			Settings: api.Settings{Servers: []string{"https://wrong"}},
 		})
 		expectConnected("only a wrong address announced", "https://new:8443")
-		sc.moveTo("")
+		sim.moveTo("")
 		time.Sleep(time.Hour)
-		sc.moveTo("new:8443")
+		sim.moveTo("new:8443")
 		expectConnected("after a one-hour outage", "https://new:8443")
-		sc.moveTo("server:443")
+		sim.moveTo("server:443")
 		expectConnected("moved back to the join address", "https://server")
 
 		running.Stop()
-		sc.moveTo("new:8443")
+		sim.moveTo("new:8443")
 		if _, err := agent.Leave(t.Context(), cfg, false); err == nil {
 			t.Error("Leave() succeeded although the server is unreachable")
 		}
-		sc.moveTo("server:443")
+		sim.moveTo("server:443")
 		if _, err := agent.Leave(t.Context(), cfg, false); err != nil {
 			t.Errorf("Leave() = %v", err)
 		}
@@ -364,22 +364,22 @@ func TestUnapprovedAgentFailsOver(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := &movableServer{Cluster: simcluster.New(t), addr: "server:443"}
-		sc.StartServer()
-		cfg, joined := sc.JoinWithToken(api.CreateJoinTokenRequest{Name: "web-1"}, agent.Config{})
-		cfg.Dial = sc.dial
-		sc.StartAgent(cfg)
+		sim := &movableServer{Fleet: simfleet.New(t), addr: "server:443"}
+		sim.StartServer()
+		cfg, joined := sim.JoinWithToken(api.CreateJoinTokenRequest{Name: "web-1"}, agent.Config{})
+		cfg.Dial = sim.dial
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		simcluster.Must(sc.Cluster, api.PutSettings, api.PutSettingsRequest{
+		simfleet.Must(sim.Fleet, api.PutSettings, api.PutSettingsRequest{
 			Settings: api.Settings{Servers: []string{"https://new:8443"}},
 		})
 		time.Sleep(time.Minute)
-		sc.moveTo("new:8443")
+		sim.moveTo("new:8443")
 		time.Sleep(2 * time.Minute)
-		if n := sc.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusAwaitingApproval {
+		if n := sim.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusAwaitingApproval {
 			t.Errorf("node is %s and %s, want online and awaiting approval", n.Presence, n.Status)
 		}
-		simcluster.Must(sc.Cluster, api.ApproveNode, api.ApproveNodeRequest{Node: "web-1", Code: joined.ApprovalCode})
-		sc.ExpectAck("web-1", "approved", time.Second)
+		simfleet.Must(sim.Fleet, api.ApproveNode, api.ApproveNodeRequest{Node: "web-1", Code: joined.ApprovalCode})
+		sim.ExpectAck("web-1", "approved", time.Second)
 	})
 }

@@ -18,23 +18,23 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 	"github.com/beckon-fleet/beckon/e2e/harness/proxyenv"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// proxiedCluster is a cluster whose agent can reach the server only through an
+// proxiedFleet is a fleet whose agent can reach the server only through an
 // HTTP CONNECT proxy.
-type proxiedCluster struct {
-	*simcluster.Cluster
+type proxiedFleet struct {
+	*simfleet.Fleet
 	proxy *connectproxy.Proxy
 	cfg   agent.Config
 }
 
-// newProxiedCluster joins and starts the node web-1 behind a proxy with the
+// newProxiedFleet joins and starts the node web-1 behind a proxy with the
 // given quirk.
-func newProxiedCluster(t *testing.T, quirk proxyenv.Quirk) *proxiedCluster {
+func newProxiedFleet(t *testing.T, quirk proxyenv.Quirk) *proxiedFleet {
 	t.Helper()
-	c := &proxiedCluster{Cluster: simcluster.New(t)}
+	c := &proxiedFleet{Fleet: simfleet.New(t)}
 	c.Docker = fakedocker.Start(t)
 	c.StartServer()
 	c.cfg = agent.Config{
@@ -49,8 +49,8 @@ func newProxiedCluster(t *testing.T, quirk proxyenv.Quirk) *proxiedCluster {
 	if intercepted {
 		c.cfg.WrapTransport = nil // modified responses need not match the OpenAPI document
 	}
-	c.cfg = startConnectProxy(c.Cluster, c.cfg, c.proxy)
-	token := simcluster.Must(c.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+	c.cfg = startConnectProxy(c.Fleet, c.cfg, c.proxy)
+	token := simfleet.Must(c.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: "web-1", AutoApprove: true, AllowSigned: intercepted,
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -65,21 +65,21 @@ func newProxiedCluster(t *testing.T, quirk proxyenv.Quirk) *proxiedCluster {
 
 // startConnectProxy serves proxy at px:3128 and returns a copy of cfg that can
 // dial no other TCP address.
-func startConnectProxy(sc *simcluster.Cluster, cfg agent.Config, proxy *connectproxy.Proxy) agent.Config {
+func startConnectProxy(sim *simfleet.Fleet, cfg agent.Config, proxy *connectproxy.Proxy) agent.Config {
 	if proxy.Dial == nil {
-		proxy.Dial = sc.DialFromAgent
+		proxy.Dial = sim.DialFromAgent
 	}
 	listener := memnet.New()
 	srv := &http.Server{Handler: proxy}
 	go srv.Serve(listener)
-	sc.T.Cleanup(func() {
+	sim.T.Cleanup(func() {
 		srv.Close()
 		proxy.CloseTunnels()
 	})
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		switch {
 		case network == "unix":
-			return sc.DialFromAgent(ctx, network, address)
+			return sim.DialFromAgent(ctx, network, address)
 		case address != "px:3128":
 			err := net.UnknownNetworkError("firewall blocks " + address)
 			return nil, &net.OpError{Op: "dial", Net: network, Err: err}
@@ -94,22 +94,22 @@ const deployTime = 15 * time.Second
 
 // expectAppLifecycle deploys an app, reads its log and stops it. Each step must
 // take effect exactly once and within timeout.
-func (c *proxiedCluster) expectAppLifecycle(when, app string, timeout time.Duration) {
+func (c *proxiedFleet) expectAppLifecycle(when, app string, timeout time.Duration) {
 	c.T.Helper()
 	deployed := time.Now()
 	c.Deploy(app, app+":1")
 	time.Sleep(deployTime)
 	c.expectLogs(when, app, timeout)
 	stopped := time.Now()
-	simcluster.Must(c.Cluster, api.StopApp, api.ChangeAppRequest{App: app})
+	simfleet.Must(c.Fleet, api.StopApp, api.ChangeAppRequest{App: app})
 	time.Sleep(timeout)
 	c.expectRanOnce(when, app+":1", deployed.Add(timeout), stopped.Add(timeout))
 }
 
 // expectLogs verifies that the app's first log line arrives within timeout.
-func (c *proxiedCluster) expectLogs(when, app string, timeout time.Duration) {
+func (c *proxiedFleet) expectLogs(when, app string, timeout time.Duration) {
 	c.T.Helper()
-	reader := followLogs(c.Cluster, app+"/logs")
+	reader := followLogs(c.Fleet, app+"/logs")
 	defer reader.close()
 	time.Sleep(timeout)
 	reader.expect(when+": logs", 1, 1)
@@ -117,7 +117,7 @@ func (c *proxiedCluster) expectLogs(when, app string, timeout time.Duration) {
 
 // expectRanOnce verifies that the image's container was started and stopped
 // exactly once, no later than the respective deadline.
-func (c *proxiedCluster) expectRanOnce(when, image string, startBy, stopBy time.Time) {
+func (c *proxiedFleet) expectRanOnce(when, image string, startBy, stopBy time.Time) {
 	c.T.Helper()
 	container := c.Docker.SoleContainer(c.T, image)
 	if len(container.Starts) != 1 || container.Starts[0].After(startBy) ||
@@ -128,7 +128,7 @@ func (c *proxiedCluster) expectRanOnce(when, image string, startBy, stopBy time.
 }
 
 // offlineCount returns the number of times the node has gone offline.
-func (c *proxiedCluster) offlineCount() int {
+func (c *proxiedFleet) offlineCount() int {
 	c.T.Helper()
 	return c.CountEvents("node_offline")
 }
@@ -142,14 +142,14 @@ func TestAgentToleratesProxyQuirks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				sc := newProxiedCluster(t, quirk)
+				sim := newProxiedFleet(t, quirk)
 				time.Sleep(time.Minute)
 				for _, app := range []string{"one", "two"} {
-					sc.ExpectTransport("web-1", name, quirk.Want.Transport, quirk.Want.Message)
-					sc.expectAppLifecycle(name, app, cmp.Or(quirk.MaxLatency, time.Second))
+					sim.ExpectTransport("web-1", name, quirk.Want.Transport, quirk.Want.Message)
+					sim.expectAppLifecycle(name, app, cmp.Or(quirk.MaxLatency, time.Second))
 					time.Sleep(47 * time.Second)
 				}
-				if n := sc.offlineCount(); n > 0 {
+				if n := sim.offlineCount(); n > 0 {
 					t.Errorf("node went offline %d times, want 0", n)
 				}
 			})
@@ -166,52 +166,52 @@ func TestAgentRecoversFromProxyOutages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				sc := newProxiedCluster(t, proxyenv.Quirk{})
-				sc.Deploy("old", "old:1")
+				sim := newProxiedFleet(t, proxyenv.Quirk{})
+				sim.Deploy("old", "old:1")
 				time.Sleep(time.Minute)
 				if outage.Rules.Intercept {
-					sc.proxy.DialInterceptor = proxyenv.UntrustedInterceptor(t, sc.DialFromAgent)
+					sim.proxy.DialInterceptor = proxyenv.UntrustedInterceptor(t, sim.DialFromAgent)
 				}
-				sc.proxy.SetRules(outage.Rules)
-				sc.proxy.BlackholeTunnels()
+				sim.proxy.SetRules(outage.Rules)
+				sim.proxy.BlackholeTunnels()
 				start := time.Now()
 				sent := []string{
-					sc.Deploy("new", "new:1").CommandID,
-					simcluster.Must(sc.Cluster, api.StopApp, api.ChangeAppRequest{App: "old"}).Items[0].ID,
+					sim.Deploy("new", "new:1").CommandID,
+					simfleet.Must(sim.Fleet, api.StopApp, api.ChangeAppRequest{App: "old"}).Items[0].ID,
 				}
-				reader := followLogs(sc.Cluster, "new/logs")
+				reader := followLogs(sim.Fleet, "new/logs")
 				time.Sleep(2 * time.Minute)
 				if !outage.Want.Intermittent {
 					reader.expectNote(name, "web-1 (has been offline|is online but sent no logs)")
 				}
-				status, err := agent.ReadStatus(sc.cfg)
+				status, err := agent.ReadStatus(sim.cfg)
 				if err != nil || !strings.Contains(status.LastFailure, outage.Want.Message) {
 					t.Errorf("last failure = %q (error: %v), want it to contain %q",
 						status.LastFailure, err, outage.Want.Message)
 				}
 				// In an intermittent outage, each response resets the backoff.
-				if n := sc.proxy.Requests(start, time.Minute); n > 10 && !outage.Want.Intermittent {
+				if n := sim.proxy.Requests(start, time.Minute); n > 10 && !outage.Want.Intermittent {
 					t.Errorf("proxy received %d requests in a minute, want at most 10", n)
 				}
-				sc.proxy.SetRules(connectproxy.Rules{})
+				sim.proxy.SetRules(connectproxy.Rules{})
 				time.Sleep(time.Minute)
 				for _, id := range sent {
-					if state := sc.Command(id).State; state != api.Succeeded {
+					if state := sim.Command(id).State; state != api.Succeeded {
 						t.Errorf("command state after the outage = %s, want succeeded", state)
 					}
-					sc.ExpectLifecycleEvents(id)
+					sim.ExpectLifecycleEvents(id)
 				}
-				simcluster.Must(sc.Cluster, api.StopApp, api.ChangeAppRequest{App: "new"})
+				simfleet.Must(sim.Fleet, api.StopApp, api.ChangeAppRequest{App: "new"})
 				time.Sleep(api.HeartbeatInterval)
-				sc.expectRanOnce(name, "old:1", start, time.Now())
-				sc.expectRanOnce(name, "new:1", time.Now(), time.Now())
+				sim.expectRanOnce(name, "old:1", start, time.Now())
+				sim.expectRanOnce(name, "new:1", time.Now(), time.Now())
 				if outage.Want.Intermittent {
 					return // the agent may be long polling, and retries the stream only after ten minutes
 				}
 				time.Sleep(time.Minute)
-				sc.ExpectTransport("web-1", "after recovery", "stream", "")
-				sc.expectAppLifecycle("after recovery", "next", time.Second)
-				if n := sc.offlineCount(); n != 1 {
+				sim.ExpectTransport("web-1", "after recovery", "stream", "")
+				sim.expectAppLifecycle("after recovery", "next", time.Second)
+				if n := sim.offlineCount(); n != 1 {
 					t.Errorf("node went offline %d times, want 1", n)
 				}
 			})
@@ -223,13 +223,13 @@ func TestAgentRecoversFromProxyOutages(t *testing.T) {
 func TestDroppedNATMappingKeepsNodeOnline(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newProxiedCluster(t, proxyenv.Quirk{})
+		sim := newProxiedFleet(t, proxyenv.Quirk{})
 		for range 3 {
 			time.Sleep(97 * time.Second)
-			sc.proxy.BlackholeTunnels()
-			sc.ExpectAck("web-1", "connections dropped", time.Minute)
+			sim.proxy.BlackholeTunnels()
+			sim.ExpectAck("web-1", "connections dropped", time.Minute)
 		}
-		if n := sc.offlineCount(); n > 0 {
+		if n := sim.offlineCount(); n > 0 {
 			t.Errorf("node went offline %d times, want 0", n)
 		}
 	})
@@ -238,12 +238,12 @@ func TestDroppedNATMappingKeepsNodeOnline(t *testing.T) {
 func TestDeniedJoinDoesNotConsumeToken(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newProxiedCluster(t, proxyenv.Quirk{})
-		sc.proxy.SetRules(connectproxy.Rules{Deny: true})
-		token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		sim := newProxiedFleet(t, proxyenv.Quirk{})
+		sim.proxy.SetRules(connectproxy.Rules{Deny: true})
+		token := simfleet.Must(sim.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 			Name: "web-2", AutoApprove: true, AllowMachineReuse: true,
 		})
-		cfg := sc.cfg
+		cfg := sim.cfg
 		cfg.StateDir = filepath.Join(t.TempDir(), "second")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -251,7 +251,7 @@ func TestDeniedJoinDoesNotConsumeToken(t *testing.T) {
 		if _, err := agent.Join(ctx, cfg, opts); err == nil || errors.Is(err, api.TokenUsed) {
 			t.Errorf("Join() = %v, want a proxy error", err)
 		}
-		sc.proxy.SetRules(connectproxy.Rules{})
+		sim.proxy.SetRules(connectproxy.Rules{})
 		if _, err := agent.Join(t.Context(), cfg, opts); err != nil {
 			t.Error(err)
 		}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
@@ -36,9 +36,9 @@ var stateFiles = map[string]string{
 func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		expectAgentComesOnline(sc, "intact", cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		expectAgentComesOnline(sim, "intact", cfg)
 		for name, content := range durabletest.Files(t, cfg.StateDir) {
 			wantErr, known := stateFiles[name]
 			if !known {
@@ -62,13 +62,13 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				expectAgentComesOnline(sc, label, corrupted)
+				expectAgentComesOnline(sim, label, corrupted)
 				if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Mode()&0o077 != 0 {
 					t.Errorf("%s: Stat() = %v, %v, want a private regular file", label, info, err)
 				}
 			}
 		}
-		if got := sc.Events(""); !slices.Contains(got, "agent_journal_corrupt") {
+		if got := sim.Events(""); !slices.Contains(got, "agent_journal_corrupt") {
 			t.Errorf("events = %v, want agent_journal_corrupt", got)
 		}
 	})
@@ -79,8 +79,8 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 func TestAgentHandlesCorruptUpgradeRecord(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		for corruption, corrupt := range durabletest.Corruptions {
 			path := filepath.Join(cfg.StateDir, "versions", "record.json")
 			record := `{"outcomes": [{"request_id": "1", "version": "1.1.0", "state": "failed"}]}`
@@ -88,7 +88,7 @@ func TestAgentHandlesCorruptUpgradeRecord(t *testing.T) {
 				t.Fatal(err)
 			}
 			corrupt(t, path)
-			expectAgentComesOnline(sc, corruption, cfg)
+			expectAgentComesOnline(sim, corruption, cfg)
 			if data, err := os.ReadFile(path); string(data) != record && !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("%s: ReadFile() = %q, %v, want the record intact or quarantined", corruption, data, err)
 			}
@@ -98,8 +98,8 @@ func TestAgentHandlesCorruptUpgradeRecord(t *testing.T) {
 
 func TestAgentRefusesNewerStateFormat(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		if err := os.WriteFile(filepath.Join(cfg.StateDir, "format-2"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -117,8 +117,8 @@ func TestAgentRefusesNewerStateFormat(t *testing.T) {
 // newer one and deletes the older one once it has connected successfully.
 func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		older := filepath.Join(cfg.StateDir, "identity-000001.json")
 		newer := filepath.Join(cfg.StateDir, "identity-000002.json")
 		data, err := os.ReadFile(older)
@@ -128,7 +128,7 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		expectAgentComesOnline(sc, "interrupted renewal", cfg)
+		expectAgentComesOnline(sim, "interrupted renewal", cfg)
 		files := durabletest.Files(t, cfg.StateDir)
 		if files["identity-000001.json"] != "" || files["identity-000002.json"] != string(data) {
 			t.Errorf("state files = %v, want only the newer identity", slices.Sorted(maps.Keys(files)))
@@ -140,30 +140,30 @@ func TestInterruptedRenewalUsesNewerIdentity(t *testing.T) {
 // must resend their results instead of running them again.
 func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		stop := api.SendCommandRequest{
 			Node: "web-1", Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 		}
-		c := simcluster.Must(sc, api.SendCommand, stop)
-		sc.StopServer()
-		backup := durabletest.Copy(t, sc.DataDir)
-		sc.StartServer()
-		sc.StartAgent(cfg)
+		c := simfleet.Must(sim, api.SendCommand, stop)
+		sim.StopServer()
+		backup := durabletest.Copy(t, sim.DataDir)
+		sim.StartServer()
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		first := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: c.ID})
-		sc.StopServer()
-		sc.DataDir = backup
-		sc.StartServer()
+		first := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: c.ID})
+		sim.StopServer()
+		sim.DataDir = backup
+		sim.StartServer()
 		time.Sleep(api.ResyncInterval + time.Minute) // the agent is not notified; wait for its periodic fetch
-		restored := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: c.ID})
+		restored := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: c.ID})
 		if first.State != api.Succeeded || restored.State != api.Succeeded ||
 			!reflect.DeepEqual(first.Result, restored.Result) {
 			t.Errorf("command was %s: %+v; after the restore it is %s: %+v; want the same success",
 				first.State, first.Result, restored.State, restored.Result)
 		}
 		stop.Wait = 10
-		if next := simcluster.Must(sc, api.SendCommand, stop); next.State != api.Succeeded || next.Seq <= first.Seq {
+		if next := simfleet.Must(sim, api.SendCommand, stop); next.State != api.Succeeded || next.Seq <= first.Seq {
 			t.Errorf("next command is %s with seq %d, want succeeded with seq above %d",
 				next.State, next.Seq, first.Seq)
 		}
@@ -172,19 +172,19 @@ func TestServerRestoreDoesNotRerunCommands(t *testing.T) {
 
 // expectAgentComesOnline starts the agent of web-1, verifies that it is healthy
 // and stops it.
-func expectAgentComesOnline(sc *simcluster.Cluster, label string, cfg agent.Config) {
-	sc.T.Helper()
+func expectAgentComesOnline(sim *simfleet.Fleet, label string, cfg agent.Config) {
+	sim.T.Helper()
 	time.Sleep(time.Minute) // wait until the server no longer considers the previous agent active
 	before := time.Now()
-	running := sc.StartAgent(cfg)
+	running := sim.StartAgent(cfg)
 	time.Sleep(15 * time.Second)
-	if n := sc.Node("web-1"); n.Presence != api.Online || !n.LastSeenAt.After(before) {
-		sc.T.Errorf("%s: node is %s, last seen %v; want a new heartbeat", label, n.Presence, n.LastSeenAt)
+	if n := sim.Node("web-1"); n.Presence != api.Online || !n.LastSeenAt.After(before) {
+		sim.T.Errorf("%s: node is %s, last seen %v; want a new heartbeat", label, n.Presence, n.LastSeenAt)
 	}
 	if status, err := agent.ReadStatus(cfg); err != nil || status.Agent != "running" || status.LastFailure != "" {
-		sc.T.Errorf("%s: ReadStatus() = %+v, %v, want running without failures", label, status, err)
+		sim.T.Errorf("%s: ReadStatus() = %+v, %v, want running without failures", label, status, err)
 	}
 	if err := running.Stop(); err != nil {
-		sc.T.Errorf("%s: Run() = %v", label, err)
+		sim.T.Errorf("%s: Run() = %v", label, err)
 	}
 }

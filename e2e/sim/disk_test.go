@@ -13,7 +13,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server"
@@ -22,13 +22,13 @@ import (
 // deployLargeApp queues a command that does not fit in the journal's free pages.
 // It is padded with environment variable names, because commands omit the
 // values.
-func deployLargeApp(sc *simcluster.Cluster) api.Deployment {
-	sc.T.Helper()
+func deployLargeApp(sim *simfleet.Fleet) api.Deployment {
+	sim.T.Helper()
 	env := map[string]string{}
 	for i := range 500 {
 		env[fmt.Sprintf("V%0200d", i)] = ""
 	}
-	return sc.DeployDefinition("web", api.AppDefinition{SingleService: api.SingleService{Image: "web:1", Env: env}})
+	return sim.DeployDefinition("web", api.AppDefinition{SingleService: api.SingleService{Image: "web:1", Env: env}})
 }
 
 // An agent with a full disk does not ack a command that it cannot journal. It
@@ -37,15 +37,15 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 1<<20)
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "state")})
-		running := sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "state")})
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		filler := durabletest.Fill(t, disk)
-		d := deployLargeApp(sc)
+		d := deployLargeApp(sim)
 		time.Sleep(5 * time.Minute)
-		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
-		if n := sc.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
+		c := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: d.CommandID})
+		if n := sim.Node("web-1"); c.State != api.Delivered || n.Presence != api.Online {
 			t.Errorf("disk full: command is %s and node is %s, want delivered and online", c.State, n.Presence)
 		}
 		if status, err := agent.ReadStatus(cfg); err != nil || !status.DiskFull {
@@ -60,13 +60,13 @@ func TestAgentRecoversFromFullDisk(t *testing.T) {
 		if err := os.Remove(filler); err != nil {
 			t.Fatal(err)
 		}
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		if status, err := agent.ReadStatus(cfg); err != nil || status.DiskFull {
 			t.Errorf("space freed: ReadStatus() = %+v, %v, want DiskFull = false", status, err)
 		}
 		// Without Docker, a deploy that runs ends in the state "failed".
-		c = simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
+		c = simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if c.State != api.Failed || c.Result.Attempt != 1 {
 			t.Errorf("command is %s: %+v, want failed on attempt 1", c.State, c.Result)
 		}
@@ -80,24 +80,24 @@ func TestReadOnlyDiskPreventsStartup(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 24<<20)
 	synctest.Test(t, func(t *testing.T) {
-		sc := simcluster.New(t)
-		sc.DataDir = filepath.Join(disk, "server")
-		sc.StartServer()
-		cfg, _ := sc.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "agent")})
-		expectAgentComesOnline(sc, "before", cfg)
-		sc.StopServer()
+		sim := simfleet.New(t)
+		sim.DataDir = filepath.Join(disk, "server")
+		sim.StartServer()
+		cfg, _ := sim.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "agent")})
+		expectAgentComesOnline(sim, "before", cfg)
+		sim.StopServer()
 		makeWritable := durabletest.ReadOnly(t, disk)
 		_, agentErr := agent.New(cfg)
-		_, serverErr := server.New(t.Context(), server.Config{DataDir: sc.DataDir, Log: sc.Log})
-		for dir, err := range map[string]error{cfg.StateDir: agentErr, sc.DataDir: serverErr} {
+		_, serverErr := server.New(t.Context(), server.Config{DataDir: sim.DataDir, Log: sim.Log})
+		for dir, err := range map[string]error{cfg.StateDir: agentErr, sim.DataDir: serverErr} {
 			if !errors.Is(err, syscall.EROFS) || !strings.Contains(err.Error(), dir+" is not writable") {
 				t.Errorf("New() = %v, want EROFS naming %s", err, dir)
 			}
 		}
 		makeWritable()
-		sc.StartServer()
-		expectAgentComesOnline(sc, "after", cfg)
-		sc.StopServer()
+		sim.StartServer()
+		expectAgentComesOnline(sim, "after", cfg)
+		sim.StopServer()
 	})
 }
 
@@ -107,17 +107,17 @@ func TestReadOnlyDiskPreventsStartup(t *testing.T) {
 func TestStateWritableCondition(t *testing.T) {
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 1<<20)
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		expect := func(when string, want api.ConditionStatus, message string) {
 			t.Helper()
 			time.Sleep(2 * time.Minute)
-			c := conditionOf(t, sc.Node("web-1"), api.ConditionStateWritable)
+			c := conditionOf(t, sim.Node("web-1"), api.ConditionStateWritable)
 			if c.Status != want || !strings.Contains(c.Message, message) {
 				t.Errorf("%s: condition = %+v, want %s and %q", when, c, want, message)
 			}
 		}
-		cfg, _ := sc.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "state")})
-		sc.StartAgent(cfg)
+		cfg, _ := sim.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "state")})
+		sim.StartAgent(cfg)
 		expect("initially", api.ConditionTrue, "")
 
 		filler := durabletest.Fill(t, disk)
@@ -132,7 +132,7 @@ func TestStateWritableCondition(t *testing.T) {
 		}
 		expect("64 KiB free", api.ConditionTrue, "")
 
-		deployLargeApp(sc)
+		deployLargeApp(sim)
 		expect("command does not fit", api.ConditionFalse, "journal.db")
 
 		if err := os.Remove(filler); err != nil {

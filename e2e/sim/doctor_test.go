@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -27,10 +27,10 @@ func finding(d api.Diagnosis, check string) string {
 func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		cfg, faults := sc.InjectFaults(cfg)
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		cfg, faults := sim.InjectFaults(cfg)
+		sim.StartAgent(cfg)
 		for name, c := range map[string]struct {
 			endpoint api.AnyEndpoint
 			handler  faultnet.Handler
@@ -75,15 +75,15 @@ func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 			if c.endpoint != nil {
 				faults.Inject(c.endpoint, c.handler)
 			}
-			sent := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
+			sent := simfleet.Must(sim, api.SendCommand, api.SendCommandRequest{
 				Node: "web-1", Kind: api.Diagnostics.Name(), Payload: json.RawMessage(`{}`),
 			})
 			time.Sleep(3 * time.Minute)
 			faults.Reset()
-			if state := sc.Command(sent.ID).State; state != api.Succeeded {
+			if state := sim.Command(sent.ID).State; state != api.Succeeded {
 				t.Errorf("%s: command state = %s, want succeeded", name, state)
 			}
-			stored := simcluster.Must(sc, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
+			stored := simfleet.Must(sim, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 			for check, want := range c.want {
 				if got := finding(stored, check); !strings.HasPrefix(got, want) {
 					t.Errorf("%s: check %s = %q, want prefix %q", name, check, got, want)
@@ -97,22 +97,22 @@ func TestRemoteDiagnosticsDetectNetworkFaults(t *testing.T) {
 // join, it runs the checks that need no identity.
 func TestLocalDiagnostics(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		local, err := agent.Diagnose(t.Context(), cfg, agent.DoctorOptions{StreamDuration: 30 * time.Second})
 		if err != nil || !strings.HasPrefix(finding(local, "state directory"), "ok: node web-1") ||
 			finding(local, "report") != "ok: uploaded to the server" {
 			t.Errorf("Diagnose() = %+v, %v, want a valid state directory and an uploaded report", local, err)
 		}
-		stored := simcluster.Must(sc, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
+		stored := simfleet.Must(sim, api.GetDiagnosis, api.NodeRequest{Node: "web-1"})
 		if len(stored.Findings) != len(local.Findings)-1 {
 			t.Errorf("stored diagnosis = %+v, want every finding except the upload itself", stored)
 		}
-		sc.ExpectTransport("web-1", "afterward", "stream", "")
+		sim.ExpectTransport("web-1", "afterward", "stream", "")
 		unjoined := agent.Config{
-			StateDir: cfg.StateDir + "-none", Dial: cfg.Dial, WrapTransport: cfg.WrapTransport, Log: sc.Log,
+			StateDir: cfg.StateDir + "-none", Dial: cfg.Dial, WrapTransport: cfg.WrapTransport, Log: sim.Log,
 		}
 		if _, err := agent.Diagnose(t.Context(), unjoined, agent.DoctorOptions{}); !errors.Is(err, api.Invalid) {
 			t.Errorf("Diagnose() without an identity or URL = %v, want api.Invalid", err)

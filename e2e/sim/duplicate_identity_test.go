@@ -12,7 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -38,19 +38,19 @@ const duplicateRemedy = "On the copy, stop the agent, remove its state directory
 // expectSessionHolder verifies that the server accepts holder as the one active
 // agent of web-1, and that both the other agent and the server report the
 // duplicate.
-func expectSessionHolder(sc *simcluster.Cluster, holder, other agent.Config) {
-	sc.T.Helper()
+func expectSessionHolder(sim *simfleet.Fleet, holder, other agent.Config) {
+	sim.T.Helper()
 	for cfg, wantRejected := range map[*agent.Config]bool{&holder: false, &other: true} {
 		status, err := agent.ReadStatus(*cfg)
 		if err != nil || strings.Contains(status.LastFailure, duplicateRemedy) != wantRejected {
-			sc.T.Errorf("last failure = %q (error: %v), want rejected as a duplicate: %v",
+			sim.T.Errorf("last failure = %q (error: %v), want rejected as a duplicate: %v",
 				status.LastFailure, err, wantRejected)
 		}
 	}
-	if sc.Node("web-1").DuplicateAgent == nil {
-		sc.T.Error("server does not report the duplicate agent")
+	if sim.Node("web-1").DuplicateAgent == nil {
+		sim.T.Error("server does not report the duplicate agent")
 	}
-	sc.ExpectAck("web-1", "with two machines", 10*time.Millisecond)
+	sim.ExpectAck("web-1", "with two machines", 10*time.Millisecond)
 }
 
 // When two machines share an identity, only one holds the session and runs
@@ -59,14 +59,14 @@ func expectSessionHolder(sc *simcluster.Cluster, holder, other agent.Config) {
 func TestCopiedStateDirectoryIsDetected(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		clone := cloneState(t, cfg)
-		cfg, faults := sc.InjectFaults(cfg)
+		cfg, faults := sim.InjectFaults(cfg)
 		clone.WrapTransport = cfg.WrapTransport
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		second := sc.StartAgent(clone)
+		second := sim.StartAgent(clone)
 		time.Sleep(time.Minute)
 		start := time.Now()
 		time.Sleep(6 * time.Minute)
@@ -76,7 +76,7 @@ func TestCopiedStateDirectoryIsDetected(t *testing.T) {
 		if heartbeats > 6*6+2 || others > 10 {
 			t.Errorf("got %d heartbeats and %d other requests in 6m, want at most 38 and 10", heartbeats, others)
 		}
-		expectSessionHolder(sc, cfg, clone)
+		expectSessionHolder(sim, cfg, clone)
 		select {
 		case <-second.Done:
 			t.Error("the duplicate agent exited")
@@ -87,14 +87,14 @@ func TestCopiedStateDirectoryIsDetected(t *testing.T) {
 		if err := os.RemoveAll(clone.StateDir); err != nil {
 			t.Fatal(err)
 		}
-		clone, _ = sc.Join("web-2", agent.Config{StateDir: clone.StateDir})
-		sc.StartAgent(clone)
+		clone, _ = sim.Join("web-2", agent.Config{StateDir: clone.StateDir})
+		sim.StartAgent(clone)
 		time.Sleep(api.DuplicateIdentityTTL + time.Minute)
 		for _, name := range []string{"web-1", "web-2"} {
-			if n := sc.Node(name); n.Presence != api.Online || n.DuplicateAgent != nil {
+			if n := sim.Node(name); n.Presence != api.Online || n.DuplicateAgent != nil {
 				t.Errorf("%s is %s with duplicate %+v, want online with none", name, n.Presence, n.DuplicateAgent)
 			}
-			sc.ExpectAck(name, "after rejoining", 10*time.Millisecond)
+			sim.ExpectAck(name, "after rejoining", 10*time.Millisecond)
 		}
 	})
 }
@@ -120,21 +120,21 @@ func (s sessionCloner) RoundTrip(r *http.Request) (*http.Response, error) {
 // A clone of a running machine is detected even though it has the same session.
 func TestLiveClonedMachineIsDetected(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		clone := cloneState(t, cfg)
 		var first, own atomic.Value
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return sessionCloner{sc.Contract.Wrap(next), &first, &first}
+			return sessionCloner{sim.Contract.Wrap(next), &first, &first}
 		}
 		clone.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return sessionCloner{sc.Contract.Wrap(next), &first, &own}
+			return sessionCloner{sim.Contract.Wrap(next), &first, &own}
 		}
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		sc.StartAgent(clone)
+		sim.StartAgent(clone)
 		time.Sleep(3 * time.Minute)
-		expectSessionHolder(sc, cfg, clone)
+		expectSessionHolder(sim, cfg, clone)
 	})
 }
 
@@ -142,21 +142,21 @@ func TestLiveClonedMachineIsDetected(t *testing.T) {
 // reports a rollback rather than a duplicate.
 func TestRestoredStateDirectoryIsReported(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		sc.StartAgent(cfg).Stop()
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		sim.StartAgent(cfg).Stop()
 		backup := cloneState(t, cfg)
 		for range 3 {
-			sc.StartAgent(cfg).Stop()
+			sim.StartAgent(cfg).Stop()
 		}
-		running := sc.StartAgent(cfg)
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		sc.ExpectAck("web-1", "before", 10*time.Millisecond)
+		sim.ExpectAck("web-1", "before", 10*time.Millisecond)
 		running.Stop()
-		sc.StartAgent(backup)
+		sim.StartAgent(backup)
 		time.Sleep(40 * time.Second)
-		sc.ExpectAck("web-1", "restored", 10*time.Millisecond)
-		events := sc.Events("")
+		sim.ExpectAck("web-1", "restored", 10*time.Millisecond)
+		events := sim.Events("")
 		if !slices.Contains(events, "node_state_reverted") || slices.Contains(events, "duplicate_identity") {
 			t.Errorf("events = %v, want node_state_reverted and no duplicate_identity", events)
 		}

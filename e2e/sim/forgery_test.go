@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -64,34 +64,34 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newInterceptedCluster(t)
-		cfg, faults := sc.agentConfig(), sc.proxy.Faults
+		sim := newInterceptedFleet(t)
+		cfg, faults := sim.agentConfig(), sim.proxy.Faults
 		cfg.WrapTransport = nil // forged responses need not match the OpenAPI document
-		sc.joinSigned(cfg)
-		running := sc.StartAgent(cfg)
+		sim.joinSigned(cfg)
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		for i, f := range forgeries() {
 			faults.Inject(f.endpoint, f.handler)
 			if f.name == "forged revoked event" {
-				sc.setBypassProxy(false) // forces the stream to reconnect
+				sim.setBypassProxy(false) // forces the stream to reconnect
 			}
 			if f.state == api.Queued { // force a config fetch
-				simcluster.Must(sc.Cluster, api.PutNodeSettings, api.PutNodeSettingsRequest{
+				simfleet.Must(sim.Fleet, api.PutNodeSettings, api.PutNodeSettingsRequest{
 					Node: "web-1", Settings: api.Settings{MetricsIntervalS: 30 + i},
 				})
 			}
-			c := sc.SendCommand("web-1")
+			c := sim.SendCommand("web-1")
 			time.Sleep(time.Minute)
-			if got := sc.Command(c.ID); f.state != "" && got.State != f.state || got.Reason != "" {
+			if got := sim.Command(c.ID); f.state != "" && got.State != f.state || got.Reason != "" {
 				t.Errorf("%s: command is %s (reason %q), want %s", f.name, got.State, got.Reason, f.state)
 			}
 			faults.Reset()
 			time.Sleep(time.Minute) // the agent must ignore a forged Retry-After
-			if state := sc.Command(c.ID).State; !state.Terminal() {
+			if state := sim.Command(c.ID).State; !state.Terminal() {
 				t.Errorf("%s: command state after recovery = %s, want a terminal state", f.name, state)
 			}
-			sc.ExpectLifecycleEvents(c.ID)
-			if n := sc.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusActive {
+			sim.ExpectLifecycleEvents(c.ID)
+			if n := sim.Node("web-1"); n.Presence != api.Online || n.Status != api.StatusActive {
 				t.Errorf("%s: node is %s and %s after recovery, want active and online", f.name, n.Status, n.Presence)
 			}
 			select {
@@ -100,7 +100,7 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 			default:
 			}
 		}
-		simcluster.Must(sc.Cluster, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+		simfleet.Must(sim.Fleet, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 		time.Sleep(time.Minute)
 		if s, err := agent.ReadStatus(cfg); err != nil || s.Agent != "revoked" {
 			t.Errorf("ReadStatus() after a genuine revocation = %+v, %v, want revoked", s, err)
@@ -113,7 +113,7 @@ func TestSignedModeRejectsForgedResponses(t *testing.T) {
 func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newInterceptedCluster(t)
+		sim := newInterceptedFleet(t)
 		swapped := faultnet.RewriteBody(func(document []byte) []byte {
 			key := regexp.MustCompile(`(sealing_keys\\":\[\\")[^\\]*`)
 			return key.ReplaceAll(document, []byte("${1}"+"CQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="))
@@ -122,7 +122,7 @@ func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 			return bytes.Replace(body, []byte(`"status":"active"`), []byte(`"status":"awaiting_approval"`), 1)
 		})
 		replayed := faultnet.ReplayFirst()
-		if err := sc.joinWithFault(api.Join, replayed); err != nil {
+		if err := sim.joinWithFault(api.Join, replayed); err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range []forgery{
@@ -133,7 +133,7 @@ func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 			{name: "modified node status", endpoint: api.Join, handler: modifiedStatus},
 			{name: "replayed join response", endpoint: api.Join, handler: replayed},
 		} {
-			if err := sc.joinWithFault(f.endpoint, f.handler); !errors.Is(err, context.DeadlineExceeded) {
+			if err := sim.joinWithFault(f.endpoint, f.handler); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s: Join() = %v, want it to retry until the deadline", f.name, err)
 			}
 		}
@@ -143,21 +143,21 @@ func TestSignedJoinRejectsForgedResponses(t *testing.T) {
 // joinWithFault tries to join for a minute with handler injected and returns
 // the result. It also verifies that the same token works once the fault is
 // removed.
-func (sc *interceptedCluster) joinWithFault(endpoint api.AnyEndpoint, handler faultnet.Handler) error {
-	sc.T.Helper()
-	cfg, faults := sc.agentConfig(), sc.proxy.Faults
+func (sim *interceptedFleet) joinWithFault(endpoint api.AnyEndpoint, handler faultnet.Handler) error {
+	sim.T.Helper()
+	cfg, faults := sim.agentConfig(), sim.proxy.Faults
 	cfg.WrapTransport = nil
-	token := simcluster.Must(sc.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+	token := simfleet.Must(sim.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		AllowMachineReuse: true, AutoApprove: true, AllowSigned: true,
 	})
 	opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
 	faults.Inject(endpoint, handler)
-	ctx, cancel := context.WithTimeout(sc.T.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(sim.T.Context(), time.Minute)
 	defer cancel()
 	_, firstErr := agent.Join(ctx, cfg, opts)
 	faults.Reset()
-	if joined, err := agent.Join(sc.T.Context(), cfg, opts); err != nil || joined.NodeID != token.NodeID {
-		sc.T.Errorf("Join() without the fault = %+v, %v, want success", joined, err)
+	if joined, err := agent.Join(sim.T.Context(), cfg, opts); err != nil || joined.NodeID != token.NodeID {
+		sim.T.Errorf("Join() without the fault = %+v, %v, want success", joined, err)
 	}
 	return firstErr
 }

@@ -11,39 +11,39 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// newClusterWithApp returns a cluster whose node runs the image web:1 on a fake
+// newFleetWithApp returns a fleet whose node runs the image web:1 on a fake
 // Docker daemon.
-func newClusterWithApp(t *testing.T) *simcluster.Cluster {
-	sc, cfg := newClusterWithDocker(t)
-	sc.StartAgent(cfg)
-	sc.Deploy("web", "web:1")
-	expectRunning(sc, "web:1")
-	return sc
+func newFleetWithApp(t *testing.T) *simfleet.Fleet {
+	sim, cfg := newFleetWithDocker(t)
+	sim.StartAgent(cfg)
+	sim.Deploy("web", "web:1")
+	expectRunning(sim, "web:1")
+	return sim
 }
 
 // expectRunning waits a minute, checking that heartbeats continue, and then
 // verifies which images are running. want must be sorted.
-func expectRunning(sc *simcluster.Cluster, want ...string) {
-	sc.T.Helper()
-	expectHeartbeats(sc, time.Minute)
-	got := sc.Docker.RunningImages()
+func expectRunning(sim *simfleet.Fleet, want ...string) {
+	sim.T.Helper()
+	expectHeartbeats(sim, time.Minute)
+	got := sim.Docker.RunningImages()
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
-		sc.T.Errorf("running images = %v, want %v", got, want)
+		sim.T.Errorf("running images = %v, want %v", got, want)
 	}
 }
 
 // expectHeartbeats advances the clock by d and fails if a heartbeat is late.
-func expectHeartbeats(sc *simcluster.Cluster, d time.Duration) {
-	sc.T.Helper()
+func expectHeartbeats(sim *simfleet.Fleet, d time.Duration) {
+	sim.T.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(api.HeartbeatInterval)
-		if age := time.Since(*sc.Node("web-1").LastSeenAt); age > api.HeartbeatInterval+time.Second {
-			sc.T.Fatalf("no heartbeat for %v", age)
+		if age := time.Since(*sim.Node("web-1").LastSeenAt); age > api.HeartbeatInterval+time.Second {
+			sim.T.Fatalf("no heartbeat for %v", age)
 		}
 	}
 }
@@ -53,14 +53,14 @@ func expectHeartbeats(sc *simcluster.Cluster, d time.Duration) {
 func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newClusterWithApp(t)
-		first := sc.Deploy("web", "unreachable:2") // the pull hangs
-		expectRunning(sc, "web:1")
-		second := sc.Deploy("web", "unreachable:3")
-		expectRunning(sc, "web:1")
-		sc.Deploy("other", "other:1") // each app has its own command queue, so this is not blocked
-		latest := sc.Deploy("web", "web:4")
-		expectRunning(sc, "other:1", "web:4")
+		sim := newFleetWithApp(t)
+		first := sim.Deploy("web", "unreachable:2") // the pull hangs
+		expectRunning(sim, "web:1")
+		second := sim.Deploy("web", "unreachable:3")
+		expectRunning(sim, "web:1")
+		sim.Deploy("other", "other:1") // each app has its own command queue, so this is not blocked
+		latest := sim.Deploy("web", "web:4")
+		expectRunning(sim, "other:1", "web:4")
 		for id, want := range map[string]struct {
 			state   api.State
 			wantErr string
@@ -69,12 +69,12 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 			second.CommandID: {api.Superseded, "superseded by command " + latest.CommandID},
 			latest.CommandID: {api.Succeeded, ""},
 		} {
-			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
+			c := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: id})
 			if c.State != want.state || !strings.Contains(c.Result.Error, want.wantErr) {
 				t.Errorf("command is %s: %+v, want %s with error %q", c.State, c.Result, want.state, want.wantErr)
 			}
 		}
-		app := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"})
+		app := simfleet.Must(sim, api.GetApp, api.AppRequest{App: "web"})
 		if app.Revision != latest.Revision || app.Spec.Services["web"].Image != "web:4" {
 			t.Errorf("app = %+v, want the revision with image web:4", app)
 		}
@@ -82,10 +82,10 @@ func TestNewerDeploySupersedesHungDeploy(t *testing.T) {
 }
 
 // deployWithoutRestart deploys the image APP:1 with the restart policy no.
-func deployWithoutRestart(sc *simcluster.Cluster, app string) api.Deployment {
-	sc.T.Helper()
+func deployWithoutRestart(sim *simfleet.Fleet, app string) api.Deployment {
+	sim.T.Helper()
 	service := api.SingleService{Image: app + ":1", Restart: api.RestartNo}
-	return sc.DeployDefinition(app, api.AppDefinition{SingleService: service})
+	return sim.DeployDefinition(app, api.AppDefinition{SingleService: service})
 }
 
 // A failed deploy restarts only instances that it stopped itself, not one that
@@ -94,30 +94,30 @@ func TestAppThatExitsDuringPullIsNotRestarted(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newClusterWithApp(t)
-		deployWithoutRestart(sc, "web")
-		expectRunning(sc, "web:1")
-		sc.Deploy("web", "unreachable:2")
-		expectRunning(sc, "web:1")
-		sc.Docker.StopImage("web:1")
-		sc.Deploy("web", "unreachable:3") // supersedes the first pull
-		expectRunning(sc)
-		expectHeartbeats(sc, 10*time.Minute) // the second pull times out
-		expectRunning(sc)
+		sim := newFleetWithApp(t)
+		deployWithoutRestart(sim, "web")
+		expectRunning(sim, "web:1")
+		sim.Deploy("web", "unreachable:2")
+		expectRunning(sim, "web:1")
+		sim.Docker.StopImage("web:1")
+		sim.Deploy("web", "unreachable:3") // supersedes the first pull
+		expectRunning(sim)
+		expectHeartbeats(sim, 10*time.Minute) // the second pull times out
+		expectRunning(sim)
 	})
 }
 
 func TestHungCommandDoesNotBlockReports(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newClusterWithApp(t)
-		other := deployWithoutRestart(sc, "other")
-		expectRunning(sc, "other:1", "web:1")
-		sc.Deploy("web", "unreachable:2")
-		expectHeartbeats(sc, time.Minute)
-		sc.Docker.StopImage("other:1")
-		expectRunning(sc, "web:1")
-		for _, d := range simcluster.Must(sc, api.ListDeployments, api.ListDeploymentsRequest{App: "other"}).Items {
+		sim := newFleetWithApp(t)
+		other := deployWithoutRestart(sim, "other")
+		expectRunning(sim, "other:1", "web:1")
+		sim.Deploy("web", "unreachable:2")
+		expectHeartbeats(sim, time.Minute)
+		sim.Docker.StopImage("other:1")
+		expectRunning(sim, "web:1")
+		for _, d := range simfleet.Must(sim, api.ListDeployments, api.ListDeploymentsRequest{App: "other"}).Items {
 			if d.ID != other.ID || d.State != api.DeploymentDegraded {
 				t.Errorf("deployment = %+v, want degraded", d)
 			}
@@ -131,26 +131,26 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newClusterWithApp(t)
-		sc.Docker.SetMode(fakedocker.Hanging)
-		commandIDs := map[string]string{"deploy": sc.Deploy("web", "web:2").CommandID}
+		sim := newFleetWithApp(t)
+		sim.Docker.SetMode(fakedocker.Hanging)
+		commandIDs := map[string]string{"deploy": sim.Deploy("web", "web:2").CommandID}
 		for _, kind := range []string{"stop", "restart", "remove"} {
-			commandIDs[kind] = simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
+			commandIDs[kind] = simfleet.Must(sim, api.SendCommand, api.SendCommandRequest{
 				Node:    "web-1",
 				Kind:    kind,
 				Payload: json.RawMessage(fmt.Sprintf(`{"app_id": "app_%s", "app": "other"}`, kind)),
 			}).ID
 		}
-		expectHeartbeats(sc, 5*time.Minute)
+		expectHeartbeats(sim, 5*time.Minute)
 		for kind, id := range commandIDs {
-			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
+			c := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: id})
 			if c.State != api.Failed || !strings.Contains(c.Result.Error, "is not responding") {
 				t.Errorf("%s is %s: %+v, want it to fail because Docker is unresponsive", kind, c.State, c.Result)
 			}
 		}
-		sc.Docker.SetMode(fakedocker.Healthy)
-		sc.Deploy("web", "web:3")
-		expectRunning(sc, "web:3")
+		sim.Docker.SetMode(fakedocker.Healthy)
+		sim.Deploy("web", "web:3")
+		expectRunning(sim, "web:3")
 	})
 }
 
@@ -160,13 +160,13 @@ func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := newClusterWithApp(t)
-		app := simcluster.Must(sc, api.GetApp, api.AppRequest{App: "web"})
+		sim := newFleetWithApp(t)
+		app := simfleet.Must(sim, api.GetApp, api.AppRequest{App: "web"})
 		start := time.Now()
 		var ids []string
 		for i := range 20 {
 			kind := []string{"stop", "restart"}[i%2]
-			ids = append(ids, simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
+			ids = append(ids, simfleet.Must(sim, api.SendCommand, api.SendCommandRequest{
 				Node:    "web-1",
 				Kind:    kind,
 				Payload: json.RawMessage(fmt.Sprintf(`{"app_id": %q, "app": "web", "services": ["web"]}`, app.ID)),
@@ -175,16 +175,16 @@ func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 		if elapsed := time.Since(start); elapsed > time.Millisecond {
 			t.Fatalf("creating the commands took %v, want at most 1ms of fake time", elapsed)
 		}
-		expectHeartbeats(sc, 5*time.Minute)
+		expectHeartbeats(sim, 5*time.Minute)
 		var last time.Time
 		for i, id := range ids {
-			c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: id})
+			c := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: id})
 			if c.State != api.Succeeded || c.Result.StartedAt.Before(last) {
 				t.Fatalf("command %d is %s, started %v; want succeeded, started no earlier than %v",
 					i, c.State, c.Result.StartedAt, last)
 			}
 			last = *c.Result.FinishedAt
 		}
-		expectRunning(sc, "web:1")
+		expectRunning(sim, "web:1")
 	})
 }

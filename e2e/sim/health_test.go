@@ -22,17 +22,17 @@ func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				sc, cfg := newClusterWithDocker(t)
-				sc.StartAgent(cfg)
+				sim, cfg := newFleetWithDocker(t)
+				sim.StartAgent(cfg)
 				deployments := map[string]string{}
 				for _, app := range containers {
 					service := api.SingleService{Image: app + ":1", Resources: api.Resources{MemBytes: 256 << 20}}
-					deployments[app] = sc.DeployDefinition(app, api.AppDefinition{SingleService: service}).ID
+					deployments[app] = sim.DeployDefinition(app, api.AppDefinition{SingleService: service}).ID
 				}
 				time.Sleep(3 * time.Minute)
-				m := sc.Node("web-1").Metrics
+				m := sim.Node("web-1").Metrics
 				if containers == nil {
-					n := sc.Docker.StatsRequests.Load()
+					n := sim.Docker.StatsRequests.Load()
 					if n != 0 || m == nil || m.Instances == nil || len(m.Instances) != 0 {
 						t.Errorf("got %d stats requests and metrics %+v, want 0 and an empty instance list", n, m)
 					}
@@ -58,8 +58,8 @@ func TestDockerConditionTracksDaemonState(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc, cfg := newClusterWithDocker(t)
-		sc.StartAgent(cfg)
+		sim, cfg := newFleetWithDocker(t)
+		sim.StartAgent(cfg)
 		for _, step := range []struct {
 			mode            fakedocker.Mode
 			reason, message string
@@ -75,15 +75,15 @@ func TestDockerConditionTracksDaemonState(t *testing.T) {
 			{fakedocker.Hanging, "Unresponsive", "is not responding"},
 			{fakedocker.Healthy, "Available", ""},
 		} {
-			sc.Docker.SetMode(step.mode)
+			sim.Docker.SetMode(step.mode)
 			for range 30 {
 				time.Sleep(2 * time.Second)
-				if age := time.Since(*sc.Node("web-1").LastSeenAt); age > api.HeartbeatInterval+time.Second {
+				if age := time.Since(*sim.Node("web-1").LastSeenAt); age > api.HeartbeatInterval+time.Second {
 					t.Fatalf("%s: no heartbeat for %v", step.mode, age)
 				}
 			}
 			synctest.Wait() // a heartbeat may be due at this very instant
-			n := sc.Node("web-1")
+			n := sim.Node("web-1")
 			c := conditionOf(t, n, api.ConditionDocker)
 			if c.Reason != step.reason || !strings.Contains(c.Message, step.message) ||
 				time.Since(*c.Since) > time.Minute {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server"
 )
@@ -21,18 +21,18 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc := simcluster.New(t)
-		sc.Intervals = server.Intervals{Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
-		sc.StartServer()
-		cfg, joined := sc.Join("web-1", agent.Config{
+		sim := simfleet.New(t)
+		sim.Intervals = server.Intervals{Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute}
+		sim.StartServer()
+		cfg, joined := sim.Join("web-1", agent.Config{
 			Intervals: agent.Intervals{Observe: 10 * time.Minute, Metrics: 10 * time.Minute},
 		})
 		if joined.AlreadyJoined || joined.Name != "web-1" {
 			t.Fatalf("Join() = %+v, want a new node named web-1", joined)
 		}
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
-		first := sc.Node("web-1")
+		first := sim.Node("web-1")
 		if first.Presence != api.Online || first.Hello == nil || first.CPUCores == 0 {
 			t.Fatalf("node after 5s = %+v, want online with host information", first)
 		}
@@ -40,7 +40,7 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 		missed := 0
 		for hour := range 25 {
 			time.Sleep(time.Hour)
-			n := sc.Node("web-1")
+			n := sim.Node("web-1")
 			if n.Presence != api.Online || time.Since(*n.LastSeenAt) > 61*time.Second {
 				missed++
 				t.Errorf("hour %d: node is %s, last seen %v ago; want online",
@@ -48,7 +48,7 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 			}
 		}
 		// Renewal happens at 45-55% of the lifetime, so once or twice by now.
-		expiry := sc.Node("web-1").CertificateExpiresAt
+		expiry := sim.Node("web-1").CertificateExpiresAt
 		remaining := time.Until(*expiry)
 		if remaining < 10*time.Hour+45*time.Minute || !expiry.After(first.CertificateExpiresAt.Add(10*time.Hour)) {
 			t.Errorf("certificate is valid for %v and the first expired at %v, want it renewed",
@@ -56,7 +56,7 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 		}
 
 		sent := time.Now()
-		c := simcluster.Must(sc, api.SendCommand, api.SendCommandRequest{
+		c := simfleet.Must(sim, api.SendCommand, api.SendCommandRequest{
 			WriteOptions: api.WriteOptions{Wait: 10},
 			Node:         "web-1",
 			Kind:         "stop",
@@ -65,7 +65,7 @@ func TestNodeStaysOnlineAcrossCertificateRenewal(t *testing.T) {
 		if !c.State.Terminal() || c.AckedAt == nil || c.AckedAt.Sub(sent) > time.Second {
 			t.Errorf("command sent at %v, acked at %v, state %s; want an ack within 1s", sent, c.AckedAt, c.State)
 		}
-		if offline := sc.CountEvents("node_offline"); offline != 0 || missed != 0 {
+		if offline := sim.CountEvents("node_offline"); offline != 0 || missed != 0 {
 			t.Errorf("node went offline %d times and missed %d heartbeats, want 0", offline, missed)
 		}
 	})
@@ -83,15 +83,15 @@ func TestRenewalGracePeriod(t *testing.T) {
 		"after grace period":  {24*time.Hour + 7*24*time.Hour + time.Hour, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{})
-				sc.StartAgent(cfg).Stop()
-				sc.StopServer()
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{})
+				sim.StartAgent(cfg).Stop()
+				sim.StopServer()
 				time.Sleep(c.downtime)
-				sc.StartServer()
-				running := sc.StartAgent(cfg)
+				sim.StartServer()
+				running := sim.StartAgent(cfg)
 				time.Sleep(10 * time.Second)
-				if online := sc.Node("web-1").Presence == api.Online; online != c.wantOnline {
+				if online := sim.Node("web-1").Presence == api.Online; online != c.wantOnline {
 					t.Errorf("online = %v, want %v", online, c.wantOnline)
 				}
 				running.Stop()
@@ -110,35 +110,35 @@ func TestRenewalGracePeriod(t *testing.T) {
 func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		sc.StopServer()
-		sc.Protocol = api.ProtocolRange{Min: 2, Max: 3}
-		sc.StartServer()
+		sim.StopServer()
+		sim.Protocol = api.ProtocolRange{Min: 2, Max: 3}
+		sim.StartServer()
 		time.Sleep(time.Hour)
-		if seen := sc.Node("web-1").LastSeenAt; time.Since(*seen) < time.Hour {
+		if seen := sim.Node("web-1").LastSeenAt; time.Since(*seen) < time.Hour {
 			t.Errorf("last seen %v ago, want rejected heartbeats not to count", time.Since(*seen))
 		}
-		c := conditionOf(t, sc.Node("web-1"), api.ConditionCompatible)
+		c := conditionOf(t, sim.Node("web-1"), api.ConditionCompatible)
 		if c.Reason != "ProtocolTooOld" || time.Since(*c.Since) < 50*time.Minute {
 			t.Errorf("condition = %+v, want ProtocolTooOld for at least 50m", c)
 		}
-		if _, err := simcluster.Call(sc, api.ListNodes, api.ListNodesRequest{}); err != nil {
+		if _, err := simfleet.Call(sim, api.ListNodes, api.ListNodesRequest{}); err != nil {
 			t.Errorf("ListNodes() = %v, want the operator API to be unaffected", err)
 		}
 		status, err := agent.ReadStatus(cfg)
 		if err != nil || !strings.Contains(status.LastFailure, "upgrade the agent") {
 			t.Errorf("last failure = %q (error: %v), want advice to upgrade", status.LastFailure, err)
 		}
-		sc.StopServer()
-		sc.Protocol = api.ProtocolRange{}
-		sc.StartServer()
+		sim.StopServer()
+		sim.Protocol = api.ProtocolRange{}
+		sim.StartServer()
 		time.Sleep(api.SlowRetryInterval + 15*time.Second)
-		first := *sc.Node("web-1").LastSeenAt
+		first := *sim.Node("web-1").LastSeenAt
 		time.Sleep(10 * time.Second)
-		if second := *sc.Node("web-1").LastSeenAt; second.Sub(first) != 10*time.Second {
+		if second := *sim.Node("web-1").LastSeenAt; second.Sub(first) != 10*time.Second {
 			t.Errorf("heartbeat interval = %v, want 10s", second.Sub(first))
 		}
 	})
@@ -149,22 +149,22 @@ func TestAgentBacksOffWhenUpgradeRequired(t *testing.T) {
 // heartbeats.
 func TestServerRestartDoesNotMarkNodesOffline(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		sc.StopServer()
+		sim.StopServer()
 		time.Sleep(10 * time.Minute)
-		sc.StartServer()
-		if got := sc.Node("web-1").Presence; got != api.PresenceUnknown {
+		sim.StartServer()
+		if got := sim.Node("web-1").Presence; got != api.PresenceUnknown {
 			t.Errorf("presence right after the restart = %s, want unknown", got)
 		}
 		time.Sleep(31 * time.Second) // exceeds the agent's maximum backoff
-		n := sc.Node("web-1")
+		n := sim.Node("web-1")
 		if n.Presence != api.Online || n.Hello == nil {
 			t.Errorf("node is %s with hello %v, want online with a hello", n.Presence, n.Hello)
 		}
-		if got := strings.Join(sc.Events(""), " "); strings.Contains(got, "node_offline") {
+		if got := strings.Join(sim.Events(""), " "); strings.Contains(got, "node_offline") {
 			t.Errorf("events = %s, want no node_offline", got)
 		}
 	})
@@ -174,25 +174,25 @@ func TestServerRestartDoesNotMarkNodesOffline(t *testing.T) {
 // clock, and online again at the next heartbeat.
 func TestNodeGoesOfflineAfterMissedHeartbeats(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		running := sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		running.Stop()
 		time.Sleep(15 * time.Second)
-		if n := sc.Node("web-1"); n.Presence != api.Online {
+		if n := sim.Node("web-1"); n.Presence != api.Online {
 			t.Errorf("presence after 15s = %s, want online", n.Presence)
 		}
 		time.Sleep(20 * time.Second)
-		if n := sc.Node("web-1"); n.Presence != api.Offline {
+		if n := sim.Node("web-1"); n.Presence != api.Offline {
 			t.Errorf("presence after 35s = %s, want offline", n.Presence)
 		}
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
-		if n := sc.Node("web-1"); n.Presence != api.Online {
+		if n := sim.Node("web-1"); n.Presence != api.Online {
 			t.Errorf("presence after restart = %s, want online", n.Presence)
 		}
-		if got := strings.Join(sc.Events(""), " "); !strings.Contains(got, "node_online node_offline node_online") {
+		if got := strings.Join(sim.Events(""), " "); !strings.Contains(got, "node_online node_offline node_online") {
 			t.Errorf("events = %s, want online, offline, online", got)
 		}
 	})
@@ -202,12 +202,12 @@ func TestNodeGoesOfflineAfterMissedHeartbeats(t *testing.T) {
 // starts fail without contacting the server until the machine joins again.
 func TestRevokedAgentExits(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, joined := sc.Join("web-1", agent.Config{})
-		running := sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, joined := sim.Join("web-1", agent.Config{})
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		start := time.Now()
-		simcluster.Must(sc, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+		simfleet.Must(sim, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 		<-running.Done
 		if err := running.Stop(); !errors.Is(err, api.NodeRevoked) || time.Since(start) > time.Second {
 			t.Errorf("agent exited after %v with %v, want node_revoked within 1s", time.Since(start), err)
@@ -215,13 +215,13 @@ func TestRevokedAgentExits(t *testing.T) {
 		if _, err := agent.New(cfg); !errors.Is(err, api.NodeRevoked) {
 			t.Errorf("New() = %v, want node_revoked", err)
 		}
-		_, rejoined := sc.Join("web-2", agent.Config{StateDir: cfg.StateDir})
+		_, rejoined := sim.Join("web-2", agent.Config{StateDir: cfg.StateDir})
 		if rejoined.AlreadyJoined || rejoined.NodeID == joined.NodeID {
 			t.Errorf("Join() = %+v, want a new node", rejoined)
 		}
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
-		if n := sc.Node("web-2"); n.Presence != api.Online {
+		if n := sim.Node("web-2"); n.Presence != api.Online {
 			t.Errorf("presence after rejoining = %s, want online", n.Presence)
 		}
 	})
@@ -230,24 +230,24 @@ func TestRevokedAgentExits(t *testing.T) {
 // A command for an offline node expires and is never delivered afterward.
 func TestUndeliveredCommandExpires(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		d := sc.Deploy("web", "web:1")
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		d := sim.Deploy("web", "web:1")
 		if d.State != api.DeploymentWaiting || !strings.Contains(d.Message, "not seen yet") {
 			t.Errorf("deployment is %s (%q), want it waiting for the node", d.State, d.Message)
 		}
 		time.Sleep(api.DefaultCommandTTL + 2*time.Second)
-		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
+		c := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if c.State != api.Expired || !c.NeverRan {
 			t.Errorf("command is %s with NeverRan = %v, want expired and true", c.State, c.NeverRan)
 		}
-		d = simcluster.Must(sc, api.GetDeployment, api.DeploymentRequest{ID: d.ID})
+		d = simfleet.Must(sim, api.GetDeployment, api.DeploymentRequest{ID: d.ID})
 		if d.State != api.DeploymentFailed || !strings.Contains(d.Message, "nothing was changed") {
 			t.Errorf("deployment is %s (%q), want failed without changes", d.State, d.Message)
 		}
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		if got := strings.Join(sc.Events(c.ID), " "); got != "command_queued command_expired" {
+		if got := strings.Join(sim.Events(c.ID), " "); got != "command_queued command_expired" {
 			t.Errorf("events = %s, want only queued and expired", got)
 		}
 	})

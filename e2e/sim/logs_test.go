@@ -20,14 +20,14 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 // logFollower reads a log stream like a browser's EventSource, sending
 // Last-Event-ID when it reconnects.
 type logFollower struct {
-	sc    *simcluster.Cluster
+	sim   *simfleet.Fleet
 	close func()
 
 	mu     sync.Mutex
@@ -36,28 +36,28 @@ type logFollower struct {
 	notes  []string // the server's explanations for missing lines
 }
 
-func followLogs(sc *simcluster.Cluster, target string) *logFollower {
-	f := &logFollower{sc: sc}
+func followLogs(sim *simfleet.Fleet, target string) *logFollower {
+	f := &logFollower{sim: sim}
 	f.connect(target)
 	return f
 }
 
 func (f *logFollower) connect(target string) {
-	f.sc.T.Helper()
-	ctx, cancel := context.WithCancel(f.sc.T.Context())
+	f.sim.T.Helper()
+	ctx, cancel := context.WithCancel(f.sim.T.Context())
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://server/api/v1/apps/"+target, nil)
 	if err != nil {
-		f.sc.T.Fatal(err)
+		f.sim.T.Fatal(err)
 	}
 	f.mu.Lock()
 	r.Header = http.Header{
-		"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + f.sc.Token}, "Last-Event-Id": {f.lastID},
+		"Accept": {"text/event-stream"}, "Authorization": {"Bearer " + f.sim.Token}, "Last-Event-Id": {f.lastID},
 	}
 	f.mu.Unlock()
-	transport := &http.Transport{DialContext: f.sc.DialOperatorAPI}
-	res, err := client.New("", f.sc.Contract.Wrap(transport), nil).HTTP.Do(r)
+	transport := &http.Transport{DialContext: f.sim.DialOperatorAPI}
+	res, err := client.New("", f.sim.Contract.Wrap(transport), nil).HTTP.Do(r)
 	if err != nil || res.StatusCode != http.StatusOK {
-		f.sc.T.Fatalf("GET %s = %v, %v, want status 200", target, res, err)
+		f.sim.T.Fatalf("GET %s = %v, %v, want status 200", target, res, err)
 	}
 	go func() {
 		defer transport.CloseIdleConnections()
@@ -88,7 +88,7 @@ func (f *logFollower) handleLine(text string) {
 // expect verifies that exactly the lines in the range [from, to] have arrived
 // since the last call. If to < from, it expects none.
 func (f *logFollower) expect(label string, from, to int) {
-	f.sc.T.Helper()
+	f.sim.T.Helper()
 	var want []string
 	for i := from; i <= to; i++ {
 		want = append(want, fmt.Sprint(i))
@@ -96,7 +96,7 @@ func (f *logFollower) expect(label string, from, to int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !slices.Equal(f.got, want) {
-		f.sc.T.Errorf("%s: log lines = %v, want %v", label, f.got, want)
+		f.sim.T.Errorf("%s: log lines = %v, want %v", label, f.got, want)
 	}
 	f.got = nil
 }
@@ -104,12 +104,12 @@ func (f *logFollower) expect(label string, from, to int) {
 // expectNote verifies that no lines arrived and that a note matches the
 // regular expression want.
 func (f *logFollower) expectNote(label, want string) {
-	f.sc.T.Helper()
+	f.sim.T.Helper()
 	f.expect(label, 1, 0)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if notes := strings.Join(f.notes, ", "); !regexp.MustCompile(want).MatchString(notes) {
-		f.sc.T.Errorf("%s: notes = %q, want a match for %q", label, notes, want)
+		f.sim.T.Errorf("%s: notes = %q, want a match for %q", label, notes, want)
 	}
 }
 
@@ -148,25 +148,25 @@ func (lr *leaseRecorder) takeLeases() (leases []string) {
 func TestLogFollowersSurviveRestarts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		sc, cfg := newClusterWithDocker(t)
+		sim, cfg := newFleetWithDocker(t)
 		recorder := &leaseRecorder{posts: map[string]int{}}
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			recorder.next = sc.Contract.Wrap(next)
+			recorder.next = sim.Contract.Wrap(next)
 			return recorder
 		}
-		running := sc.StartAgent(cfg)
-		sc.Deploy("shop", "shop:1")
+		running := sim.StartAgent(cfg)
+		sim.Deploy("shop", "shop:1")
 		time.Sleep(deployTime)
-		sc.Docker.WriteLog("shop:1", 19) // the container logged one line at startup
+		sim.Docker.WriteLog("shop:1", 19) // the container logged one line at startup
 		time.Sleep(time.Second)
 
-		one := followLogs(sc, "shop/logs?follow=true&tail=5")
-		two := followLogs(sc, "shop/logs?follow=true&tail=0")
+		one := followLogs(sim, "shop/logs?follow=true&tail=5")
+		two := followLogs(sim, "shop/logs?follow=true&tail=0")
 		time.Sleep(time.Second)
 		one.expect("tail=5", 16, 20)
 		two.expect("tail=0", 1, 0)
 		recorder.takeLeases()
-		sc.Docker.WriteLog("shop:1", 2)
+		sim.Docker.WriteLog("shop:1", 2)
 		time.Sleep(time.Second)
 		one.expect("new lines", 21, 22)
 		two.expect("new lines, second follower", 21, 22)
@@ -176,22 +176,22 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 		}
 
 		running.Stop()
-		sc.Docker.WriteLog("shop:1", 3)
+		sim.Docker.WriteLog("shop:1", 3)
 		time.Sleep(time.Minute)
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(5 * time.Second)
 		one.expect("after agent restart", 23, 25)
 		two.expect("after agent restart, second follower", 23, 25)
 
-		sc.StopServer()
-		sc.Docker.WriteLog("shop:1", 3)
-		sc.StartServer()
+		sim.StopServer()
+		sim.Docker.WriteLog("shop:1", 3)
+		sim.StartServer()
 		time.Sleep(5 * time.Second)
 		one.connect("shop/logs?follow=true")
 		time.Sleep(40 * time.Second) // exceeds the agent's maximum backoff
 		one.expect("after server restart", 26, 28)
 		recorder.takeLeases()
-		sc.Docker.WriteLog("shop:1", 1)
+		sim.Docker.WriteLog("shop:1", 1)
 		time.Sleep(time.Second)
 		one.expect("new lines after server restart", 29, 29)
 		if after := recorder.takeLeases(); !slices.Equal(after, before) {
@@ -200,7 +200,7 @@ func TestLogFollowersSurviveRestarts(t *testing.T) {
 
 		one.close()
 		time.Sleep(40 * time.Second)
-		sc.Docker.WriteLog("shop:1", 1)
+		sim.Docker.WriteLog("shop:1", 1)
 		time.Sleep(time.Minute)
 		if after := recorder.takeLeases(); len(after) != 0 {
 			t.Errorf("leases without followers = %v, want none", after)
@@ -218,7 +218,7 @@ func TestBadLogUploadResponses(t *testing.T) {
 		setUp := func() {
 			fx.Deploy("shop", "shop:1")
 			time.Sleep(deployTime)
-			reader = followLogs(fx.Cluster, "shop/logs?follow=true&tail=0")
+			reader = followLogs(fx.Fleet, "shop/logs?follow=true&tail=0")
 			time.Sleep(time.Second)
 		}
 		return faultHooks{

@@ -12,16 +12,16 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestAgentBacksOffWhenHeartbeatsAreShed(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		cfg, faults := sc.InjectFaults(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		cfg, faults := sim.InjectFaults(cfg)
 		var hellos atomic.Int32
 		shed := faultnet.Respond(503, "application/problem+json",
 			`{"code": "overloaded", "status": 503, "action": "retry"}`, "Retry-After", "8")
@@ -42,14 +42,14 @@ func TestAgentBacksOffWhenHeartbeatsAreShed(t *testing.T) {
 		}
 
 		faults.Inject(api.Heartbeat, countAndShed)
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		if requests, withHello := overload(); requests < 4 || requests > 5 || withHello != requests {
 			t.Errorf("at startup: %d heartbeats, %d with a hello; want 4 or 5, all with one", requests, withHello)
 		}
 		if requests, withHello := overload(); requests < 3 || requests > 5 || withHello != 0 {
 			t.Errorf("later: %d heartbeats, %d with a hello; want 3 to 5, none with one", requests, withHello)
 		}
-		if n := sc.Node("web-1"); n.Presence != api.Online || n.Hello == nil {
+		if n := sim.Node("web-1"); n.Presence != api.Online || n.Hello == nil {
 			t.Errorf("after the overload, the node is %s with hello %v, want online with one", n.Presence, n.Hello)
 		}
 	})
@@ -59,7 +59,7 @@ func TestRolloutWhileHeartbeatIntervalChanges(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &signedFleet{interceptedCluster: newInterceptedCluster(t)}
+		f := &signedFleet{interceptedFleet: newInterceptedFleet(t)}
 		f.addNode()
 		f.addNode()
 		for i, interval := range []time.Duration{time.Minute, 0} {

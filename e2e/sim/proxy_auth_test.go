@@ -14,14 +14,14 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/logbuf"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // When the proxy password changes, the agent reports the failure and rereads
 // the credentials file without a restart. No output contains a password.
 func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		credentials := filepath.Join(t.TempDir(), "credentials")
 		writePassword := func(password string) {
 			if err := os.WriteFile(credentials, []byte("node:"+password+"\n"), 0o600); err != nil {
@@ -31,11 +31,11 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		writePassword("secret@/#%")
 		proxy, log := new(connectproxy.Proxy), &logbuf.Buffer{}
 		proxy.SetRules(connectproxy.Rules{Credentials: "node:secret@/#%"})
-		cfg := startConnectProxy(sc, agent.Config{
-			StateDir: filepath.Join(t.TempDir(), "agent"), WrapTransport: sc.Contract.Wrap, DisableLocalAPI: true,
+		cfg := startConnectProxy(sim, agent.Config{
+			StateDir: filepath.Join(t.TempDir(), "agent"), WrapTransport: sim.Contract.Wrap, DisableLocalAPI: true,
 			Log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		}, proxy)
-		token := simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		token := simfleet.Must(sim, api.CreateJoinToken, api.CreateJoinTokenRequest{
 			Name: "web-1", AllowMachineReuse: true, AutoApprove: true,
 		})
 		opts := agent.JoinOptions{URL: token.URL, Token: token.Token, Pin: token.CASHA256}
@@ -48,10 +48,10 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		if _, err := agent.Join(t.Context(), joinCfg, opts); err != nil {
 			t.Fatal(err)
 		}
-		sc.StartAgent(cfg) // uses the proxy settings saved by Join
+		sim.StartAgent(cfg) // uses the proxy settings saved by Join
 		time.Sleep(time.Minute)
-		sc.ExpectTransport("web-1", "through the proxy", "stream", "")
-		sc.ExpectAck("web-1", "through the proxy", 10*time.Millisecond)
+		sim.ExpectTransport("web-1", "through the proxy", "stream", "")
+		sim.ExpectAck("web-1", "through the proxy", 10*time.Millisecond)
 		proxy.SetRules(connectproxy.Rules{Credentials: "node:new-secret"})
 		proxy.CloseTunnels()
 		time.Sleep(time.Minute)
@@ -66,13 +66,13 @@ func TestProxyCredentialsAreReloadedAndNeverLogged(t *testing.T) {
 		if err != nil || !strings.Contains(finding(diagnosis, "connect"), wantFinding) {
 			t.Errorf("Diagnose() = %+v, %v, want a connect failure with status 407", diagnosis, err)
 		}
-		c := sc.SendCommand("web-1")
+		c := sim.SendCommand("web-1")
 		writePassword("new-secret")
 		time.Sleep(time.Minute)
-		if state := sc.Command(c.ID).State; !state.Terminal() {
+		if state := sim.Command(c.ID).State; !state.Terminal() {
 			t.Errorf("command state after updating the password = %s, want a terminal state", state)
 		}
-		sc.ExpectLifecycleEvents(c.ID)
+		sim.ExpectLifecycleEvents(c.ID)
 		logged := log.String() + fmt.Sprintf("%v %+v %+v", joinErr, status, diagnosis)
 		if !strings.Contains(logged, "407") || strings.Contains(logged, "secret") {
 			t.Errorf("output must mention 407 and no password: %s", logged)

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
@@ -114,13 +114,13 @@ func peakAndMean(seconds []int) (peak int, mean float64) {
 }
 
 // joinAgents joins size nodes whose requests are recorded in stats.
-func joinAgents(sc *simcluster.Cluster, size int, stats *requestStats) []agent.Config {
+func joinAgents(sim *simfleet.Fleet, size int, stats *requestStats) []agent.Config {
 	configs := make([]agent.Config, size)
 	var wg sync.WaitGroup
 	for worker := range 8 {
 		wg.Go(func() {
 			for i := worker; i < size; i += 8 {
-				configs[i], _ = sc.Join("", agent.Config{})
+				configs[i], _ = sim.Join("", agent.Config{})
 				configs[i].WrapTransport = func(next http.RoundTripper) http.RoundTripper {
 					return countingTransport{stats, i, next}
 				}
@@ -132,7 +132,7 @@ func joinAgents(sc *simcluster.Cluster, size int, stats *requestStats) []agent.C
 }
 
 // startAgents starts all agents simultaneously.
-func startAgents(sc *simcluster.Cluster, configs []agent.Config) (stop func()) {
+func startAgents(sim *simfleet.Fleet, configs []agent.Config) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, cfg := range configs {
@@ -142,7 +142,7 @@ func startAgents(sc *simcluster.Cluster, configs []agent.Config) (stop func()) {
 				err = a.Run(ctx)
 			}
 			if err != nil {
-				sc.T.Error(err)
+				sim.T.Error(err)
 			}
 		})
 	}
@@ -153,18 +153,19 @@ func startAgents(sc *simcluster.Cluster, configs []agent.Config) (stop func()) {
 }
 
 // countByTransport counts the online nodes by how they are notified of new work.
-func countByTransport(sc *simcluster.Cluster) map[string]int {
-	sc.T.Helper()
+func countByTransport(sim *simfleet.Fleet) map[string]int {
+	sim.T.Helper()
 	counts := map[string]int{}
 	for after := ""; ; {
-		page := simcluster.Must(sc, api.ListNodes, api.ListNodesRequest{
+		page := simfleet.Must(sim, api.ListNodes, api.ListNodesRequest{
 			PageRequest: api.PageRequest{Limit: 200, After: after},
 		})
 		for _, n := range page.Items {
 			if n.Presence == api.Online && n.TransportStatus != nil {
 				counts[n.TransportStatus.Transport]++
 				if n.TransportStatus.Reason != "" {
-					sc.T.Logf("%s has used %s since %s: %s", n.Name, n.TransportStatus.Transport, n.TransportStatus.Since, n.TransportStatus.Reason)
+					sim.T.Logf("%s has used %s since %s: %s",
+						n.Name, n.TransportStatus.Transport, n.TransportStatus.Since, n.TransportStatus.Reason)
 				}
 			}
 		}
@@ -196,14 +197,14 @@ func TestReconnectsAreStaggered(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	size := fleetSize()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		stats := &requestStats{}
 		stats.reset()
-		configs := joinAgents(sc, size, stats)
+		configs := joinAgents(sim, size, stats)
 		stats.reset()
-		defer startAgents(sc, configs)()
+		defer startAgents(sim, configs)()
 		time.Sleep(30 * time.Second)
-		if counts := countByTransport(sc); counts["stream"] != size {
+		if counts := countByTransport(sim); counts["stream"] != size {
 			t.Fatalf("want %d nodes on the stream transport, got %v", size, counts)
 		}
 		// Agents that start together must not stay in lockstep.
@@ -212,14 +213,14 @@ func TestReconnectsAreStaggered(t *testing.T) {
 		}
 		for _, downtime := range []time.Duration{10 * time.Second, time.Second, 2 * time.Minute} {
 			if !build.Race || downtime > time.Second {
-				expectStaggeredReconnect(t, sc, size, downtime, stats)
+				expectStaggeredReconnect(t, sim, size, downtime, stats)
 			}
 		}
 		time.Sleep(time.Minute)
-		if counts := countByTransport(sc); counts["stream"] != size {
+		if counts := countByTransport(sim); counts["stream"] != size {
 			t.Errorf("nodes by transport = %v, want all on the stream", counts)
 		}
-		if got := strings.Join(sc.Events(""), " "); strings.Contains(got, "node_offline") {
+		if got := strings.Join(sim.Events(""), " "); strings.Contains(got, "node_offline") {
 			t.Errorf("events = %s, want no node_offline", got)
 		}
 	})
@@ -228,16 +229,16 @@ func TestReconnectsAreStaggered(t *testing.T) {
 // expectStaggeredReconnect restarts the server after downtime and checks the
 // request rate as the agents reconnect.
 func expectStaggeredReconnect(
-	t *testing.T, sc *simcluster.Cluster, size int, downtime time.Duration, stats *requestStats,
+	t *testing.T, sim *simfleet.Fleet, size int, downtime time.Duration, stats *requestStats,
 ) {
 	t.Helper()
 	start := time.Now()
-	sc.StopServer()
+	sim.StopServer()
 	if elapsed := time.Since(start); elapsed >= 5*time.Second {
 		t.Errorf("shutdown took %v, want under 5s", elapsed)
 	}
 	time.Sleep(downtime)
-	sc.StartServer()
+	sim.StartServer()
 	stats.reset()
 	time.Sleep(30 * time.Second)
 	n, last, peak, mean := stats.reconnected()

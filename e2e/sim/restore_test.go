@@ -12,7 +12,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 	"github.com/beckon-fleet/beckon/server"
 )
@@ -22,30 +22,30 @@ import (
 // that the agent generated after the backup.
 func TestAgentResyncsAfterServerRestore(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		cfg.Level = new(slog.LevelVar)
-		running := sc.StartAgent(cfg)
-		sc.SetSecret("db", "backup-value", "web-1")
-		grantAccess(sc, "alice", 30*24*time.Hour)
-		simcluster.Must(sc, api.PutApp, api.PutAppRequest{App: "web", AppDefinition: api.AppDefinition{
+		running := sim.StartAgent(cfg)
+		sim.SetSecret("db", "backup-value", "web-1")
+		grantAccess(sim, "alice", 30*24*time.Hour)
+		simfleet.Must(sim, api.PutApp, api.PutAppRequest{App: "web", AppDefinition: api.AppDefinition{
 			SingleService: api.SingleService{Image: "web:1", Secrets: []string{"db"}},
 			Placement:     api.Placement{Node: "web-1"},
 		}})
 		deploy := api.DeployAppRequest{WriteOptions: api.WriteOptions{Wait: 30}, App: "web"}
-		backup := sc.Backup()
-		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug})
-		sc.SetSecret("db", "lost-value", "web-1")
-		grantAccess(sc, "bob", 30*24*time.Hour)
-		simcluster.Must(sc, api.DeployApp, deploy)
+		backup := sim.Backup()
+		sim.SetSettings("web-1", api.Settings{LogLevel: api.LogDebug})
+		sim.SetSecret("db", "lost-value", "web-1")
+		grantAccess(sim, "bob", 30*24*time.Hour)
+		simfleet.Must(sim, api.DeployApp, deploy)
 		running.Stop()
-		sc.StopServer()
+		sim.StopServer()
 		time.Sleep(13 * time.Hour)
-		sc.StartServer()
-		sc.StartAgent(cfg)
+		sim.StartServer()
+		sim.StartAgent(cfg)
 		time.Sleep(15 * time.Second) // the agent renews, which replaces its key
 		expectSecretsOnDisk(t, "before the restore", cfg, []string{"lost-value"}, nil)
-		sc.Restore(backup)
+		sim.Restore(backup)
 		time.Sleep(time.Minute)
 		expectSecretsOnDisk(t, "after the restore", cfg, []string{"backup-value"}, []string{"lost-value"})
 		expectUsers := func(want ...string) {
@@ -58,12 +58,12 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		if level := cfg.Level.Level(); level != slog.LevelInfo {
 			t.Errorf("log level after the restore = %v, want INFO", level)
 		}
-		sc.ExpectConfigApplied("web-1")
-		sc.SetSettings("web-1", api.Settings{LogLevel: api.LogWarn})
-		sc.SetSecret("db", "new-value", "web-1")
-		grantAccess(sc, "carol", time.Hour)
-		d := simcluster.Must(sc, api.DeployApp, deploy).Items[0]
-		c := simcluster.Must(sc, api.GetCommand, api.CommandRequest{ID: d.CommandID})
+		sim.ExpectConfigApplied("web-1")
+		sim.SetSettings("web-1", api.Settings{LogLevel: api.LogWarn})
+		sim.SetSecret("db", "new-value", "web-1")
+		grantAccess(sim, "carol", time.Hour)
+		d := simfleet.Must(sim, api.DeployApp, deploy).Items[0]
+		c := simfleet.Must(sim, api.GetCommand, api.CommandRequest{ID: d.CommandID})
 		if c.State != api.Failed || !strings.Contains(c.Result.Error, "Docker") {
 			t.Errorf("deploy is %s (%s): %+v, want it to fail only because Docker is missing",
 				c.State, c.Reason, c.Result)
@@ -74,7 +74,7 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		expectSecretsOnDisk(t, "updated after the restore", cfg, []string{"new-value"}, []string{"backup-value"})
 		expectUsers("alice", "carol")
-		for _, kind := range sc.Events("") {
+		for _, kind := range sim.Events("") {
 			if strings.Contains(kind, "refused") || strings.Contains(kind, "verified") ||
 				strings.Contains(kind, "conflict") {
 				t.Errorf("unexpected event %s", kind)
@@ -87,17 +87,17 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 // the old ones.
 func TestRestoreKeepsNewerKeys(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
-		backup, before := sc.Backup(), sc.Server.Pin()
-		simcluster.Must(sc, api.StageCA, api.StageCARequest{})
+		backup, before := sim.Backup(), sim.Server.Pin()
+		simfleet.Must(sim, api.StageCA, api.StageCARequest{})
 		time.Sleep(time.Minute)
-		simcluster.Must(sc, api.FinishCA, api.FinishCARequest{})
+		simfleet.Must(sim, api.FinishCA, api.FinishCARequest{})
 		time.Sleep(time.Minute)
-		after := sc.Server.Pin()
-		sc.StopServer()
+		after := sim.Server.Pin()
+		sim.StopServer()
 
 		// The newer keys are retained even if an audit export omits the rotation.
 		export, err := os.Create(filepath.Join(t.TempDir(), "audit.ndjson"))
@@ -105,17 +105,17 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer export.Close()
-		copied := server.Config{DataDir: durabletest.Copy(t, sc.DataDir), Clock: sc.Now, Log: sc.Log}
+		copied := server.Config{DataDir: durabletest.Copy(t, sim.DataDir), Clock: sim.Now, Log: sim.Log}
 		withExport := server.RestoreOptions{Replace: true, AuditFile: export}
 		res, err := server.Restore(t.Context(), copied, bytes.NewReader(backup), withExport)
 		if res.Keys != "retained" || err != nil {
 			t.Errorf("Restore() with an audit export: Keys = %q, want retained (error: %v)", res.Keys, err)
 		}
 
-		corruptDir := durabletest.Copy(t, sc.DataDir)
+		corruptDir := durabletest.Copy(t, sim.DataDir)
 		durabletest.Corruptions["truncated"](t, filepath.Join(corruptDir, "secret.key"))
-		for dir, want := range map[string]string{sc.DataDir: "retained", corruptDir: "lost"} {
-			target := server.Config{DataDir: dir, Clock: sc.Now, Log: sc.Log}
+		for dir, want := range map[string]string{sim.DataDir: "retained", corruptDir: "lost"} {
+			target := server.Config{DataDir: dir, Clock: sim.Now, Log: sim.Log}
 			opts := server.RestoreOptions{Replace: true}
 			res, err := server.Restore(t.Context(), target, bytes.NewReader(backup), opts)
 			if string(res.Keys) != want || err != nil {
@@ -125,8 +125,8 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 				t.Errorf("keys %s: changes to reapply = %+v, want %d", want, res.AccessChanges, wantLen)
 			}
 		}
-		sc.StartServer()
-		if got := sc.Server.Pin(); got != after || got == before {
+		sim.StartServer()
+		if got := sim.Server.Pin(); got != after || got == before {
 			t.Errorf("CA pin = %s, want the rotated pin %s (backup had %s)", got, after, before)
 		}
 		time.Sleep(time.Minute)
@@ -136,10 +136,10 @@ func TestRestoreKeepsNewerKeys(t *testing.T) {
 			Kind:         "stop",
 			Payload:      []byte(`{"app_id": "app_1", "app": "web"}`),
 		}
-		if c := simcluster.Must(sc, api.SendCommand, stop); c.State != api.Succeeded {
+		if c := simfleet.Must(sim, api.SendCommand, stop); c.State != api.Succeeded {
 			t.Errorf("command state = %s, want succeeded", c.State)
 		}
-		findings, err := server.Check(t.Context(), server.Config{DataDir: sc.DataDir, Clock: sc.Now, Log: sc.Log})
+		findings, err := server.Check(t.Context(), server.Config{DataDir: sim.DataDir, Clock: sim.Now, Log: sim.Log})
 		for _, f := range findings {
 			if f.Status != server.CheckOK {
 				t.Errorf("integrity check failed: %+v", f)

@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 const fleetCompose = `
@@ -26,10 +26,10 @@ services:
     environment: {PASSWORD: correct-horse}
 `
 
-// signedFleet is a cluster of nodes that sign their requests because a proxy
+// signedFleet is a fleet of nodes that sign their requests because a proxy
 // intercepts TLS. Each node has its own fake Docker engine.
 type signedFleet struct {
-	*interceptedCluster
+	*interceptedFleet
 	engines []*fakedocker.Engine
 }
 
@@ -38,14 +38,14 @@ func (f *signedFleet) addNode() {
 	engine, cfg := fakedocker.Start(f.T), f.agentConfig()
 	f.engines = append(f.engines, engine)
 	name := fmt.Sprint("web-", len(f.engines))
-	cfg.JitterSeed = simcluster.JitterSeed(name)
+	cfg.JitterSeed = simfleet.JitterSeed(name)
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if network == "unix" {
 			return engine.Dial(ctx)
 		}
 		return f.dial(ctx, network, address)
 	}
-	token := simcluster.Must(f.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+	token := simfleet.Must(f.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: name, Labels: api.Labels{"site": "a"},
 		AutoApprove: true, AllowSigned: true, AllowMachineReuse: true,
 	})
@@ -58,7 +58,7 @@ func (f *signedFleet) addNode() {
 }
 
 func (f *signedFleet) deploy(image string) {
-	simcluster.Must(f.Cluster, api.DeployApp, api.DeployAppRequest{App: "shop", AppDefinition: api.AppDefinition{
+	simfleet.Must(f.Fleet, api.DeployApp, api.DeployAppRequest{App: "shop", AppDefinition: api.AppDefinition{
 		Compose: fleetCompose, Variables: map[string]string{"IMAGE": image},
 	}})
 }
@@ -68,7 +68,7 @@ func (f *signedFleet) deploy(image string) {
 func (f *signedFleet) expectCompleted(revision int64, images ...string) api.Rollout {
 	f.T.Helper()
 	time.Sleep(90 * time.Second)
-	r := simcluster.Must(f.Cluster, api.GetRollout, api.RolloutRequest{Rollout: "shop"})
+	r := simfleet.Must(f.Fleet, api.GetRollout, api.RolloutRequest{Rollout: "shop"})
 	if r.State != api.RolloutCompleted || r.Revision != revision {
 		f.T.Fatalf("rollout = %+v, want revision %d completed", r, revision)
 	}
@@ -84,7 +84,7 @@ func (f *signedFleet) expectCompleted(revision int64, images ...string) api.Roll
 func runWithFleet(t *testing.T, test func(*testing.T, *signedFleet)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &signedFleet{interceptedCluster: newInterceptedCluster(t)}
+		f := &signedFleet{interceptedFleet: newInterceptedFleet(t)}
 		f.addNode()
 		f.addNode()
 		f.deploy("web:1")
@@ -111,11 +111,11 @@ func TestRolloutInSignedMode(t *testing.T) {
 func TestEnvChangeAndRollbackKeepFleetStopped(t *testing.T) {
 	runWithFleet(t, func(t *testing.T, f *signedFleet) {
 		setEnv := func(value string) {
-			simcluster.Must(f.Cluster, api.UpdateAppEnv, api.UpdateAppEnvRequest{
+			simfleet.Must(f.Fleet, api.UpdateAppEnv, api.UpdateAppEnvRequest{
 				App: "shop", Set: map[string]string{"MODE": value},
 			})
 		}
-		simcluster.Must(f.Cluster, api.StopApp, api.ChangeAppRequest{App: "shop"})
+		simfleet.Must(f.Fleet, api.StopApp, api.ChangeAppRequest{App: "shop"})
 		f.expectCompleted(1)
 		setEnv("a")
 		f.expectCompleted(2)
@@ -129,7 +129,7 @@ func TestEnvChangeAndRollbackKeepFleetStopped(t *testing.T) {
 		f.addNode()
 		f.expectCompleted(2)
 
-		simcluster.Must(f.Cluster, api.StartApp, api.ChangeAppRequest{App: "shop"})
+		simfleet.Must(f.Fleet, api.StartApp, api.ChangeAppRequest{App: "shop"})
 		f.expectCompleted(2, "web:1")
 	})
 }

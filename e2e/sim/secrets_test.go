@@ -13,7 +13,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/internal/durable/durabletest"
 )
@@ -49,16 +49,16 @@ func expectSecretsOnDisk(t *testing.T, label string, cfg agent.Config, present, 
 // server is down, and erases them when it is revoked or leaves.
 func TestSecretChangesReachNodes(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		other, _ := sc.Join("web-2", agent.Config{})
-		running := sc.StartAgent(cfg)
-		sc.StartAgent(other)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		other, _ := sim.Join("web-2", agent.Config{})
+		running := sim.StartAgent(cfg)
+		sim.StartAgent(other)
 		time.Sleep(time.Minute)
 		set := func(name, value string, nodes ...string) func() {
-			return func() { sc.SetSecret(name, value, nodes...) }
+			return func() { sim.SetSecret(name, value, nodes...) }
 		}
-		deleteMail := func() { simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "mail"}) }
+		deleteMail := func() { simfleet.Must(sim, api.DeleteSecret, api.DeleteSecretRequest{Secret: "mail"}) }
 		for _, step := range []struct {
 			label           string
 			do              func()
@@ -77,14 +77,14 @@ func TestSecretChangesReachNodes(t *testing.T) {
 			expectSecretsOnDisk(t, step.label, cfg, step.present, step.absent)
 		}
 
-		sc.StopServer()
+		sim.StopServer()
 		time.Sleep(time.Hour)
 		running.Stop()
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		expectSecretsOnDisk(t, "without a server", cfg, []string{"fifth"}, nil)
-		sc.StartServer()
+		sim.StartServer()
 		time.Sleep(time.Minute)
-		simcluster.Must(sc, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+		simfleet.Must(sim, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 		time.Sleep(time.Minute)
 		expectSecretsOnDisk(t, "revoked", cfg, nil, []string{"fifth"})
 		expectSecretsOnDisk(t, "another node", other, []string{"fifth"}, nil)
@@ -100,18 +100,18 @@ func TestSecretChangesReachNodes(t *testing.T) {
 // An attacker on the network path cannot restore an old secret value.
 func TestReplayedSecretsAreRejected(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		tamperer := &envelopeTamperer{path: api.GetSecrets.Path}
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return tamperer.wrap(sc.Contract.Wrap(next))
+			return tamperer.wrap(sim.Contract.Wrap(next))
 		}
-		sc.SetSecret("db", "withdrawn", "web-1")
-		running := sc.StartAgent(cfg)
+		sim.SetSecret("db", "withdrawn", "web-1")
+		running := sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		old := tamperer.last()
 		expectSecretsOnDisk(t, "initially", cfg, []string{"withdrawn"}, nil)
-		sc.SetSecret("db", "newer", "web-1")
+		sim.SetSecret("db", "newer", "web-1")
 		time.Sleep(time.Minute)
 		for label, forge := range map[string]func(api.Envelope) api.Envelope{
 			"replayed": func(api.Envelope) api.Envelope { return old },
@@ -124,11 +124,11 @@ func TestReplayedSecretsAreRejected(t *testing.T) {
 			tamperer.setForge(forge)
 			running.Stop()
 			time.Sleep(time.Minute)
-			running = sc.StartAgent(cfg) // fetches the secrets at startup
+			running = sim.StartAgent(cfg) // fetches the secrets at startup
 			time.Sleep(time.Minute)
 			expectSecretsOnDisk(t, label, cfg, []string{"newer"}, []string{"withdrawn"})
 		}
-		if reported := sc.CountEvents("agent_secrets_refused"); reported != 2 {
+		if reported := sim.CountEvents("agent_secrets_refused"); reported != 2 {
 			t.Errorf("got %d rejection events, want 2", reported)
 		}
 	})
@@ -140,15 +140,15 @@ func TestDeletedSecretIsErasedOnFullDisk(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
 	disk := durabletest.SmallDisk(t, 2<<20)
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "agent")})
-		sc.SetSecret("db", "withdrawn", "web-1")
-		sc.SetSecret("mail", "stays", "web-1")
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{StateDir: filepath.Join(disk, "agent")})
+		sim.SetSecret("db", "withdrawn", "web-1")
+		sim.SetSecret("mail", "stays", "web-1")
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		expectSecretsOnDisk(t, "initially", cfg, []string{"withdrawn", "stays"}, nil)
 		filler := durabletest.Fill(t, disk)
-		simcluster.Must(sc, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
+		simfleet.Must(sim, api.DeleteSecret, api.DeleteSecretRequest{Secret: "db"})
 		time.Sleep(time.Minute)
 		expectSecretsOnDisk(t, "on a full disk", cfg, nil, []string{"withdrawn"})
 		if err := os.Remove(filler); err != nil {

@@ -5,18 +5,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // The server disconnects a client that announces a body and never sends it,
 // even if the request is unauthenticated, has no route or takes no body.
 func TestServerTimesOutMissingRequestBody(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		for _, line := range []string{
 			"POST /api/v1/commands", "GET /healthz", "DELETE /api/v1/apps/web", "POST /nowhere", "PUT /api/v1/files",
 		} {
-			conn, err := sc.DialOperatorAPI(t.Context(), "tcp", "server:80")
+			conn, err := sim.DialOperatorAPI(t.Context(), "tcp", "server:80")
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/server"
 )
 
@@ -35,13 +35,13 @@ func TestStreamIsBoundToClientCertificate(t *testing.T) {
 		t.Run(fmt.Sprint("HTTP/2 ", http2), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				sc := simcluster.New(t)
-				sc.Intervals = server.Intervals{
+				sim := simfleet.New(t)
+				sim.Intervals = server.Intervals{
 					StreamMaxAge: time.Hour, Heartbeat: time.Minute, Flush: time.Minute, Sweep: time.Minute,
 				}
-				sc.StartServer()
-				cfg, _ := sc.Join("web-1", agent.Config{})
-				_, other := sc.Join("web-2", agent.Config{})
+				sim.StartServer()
+				cfg, _ := sim.Join("web-1", agent.Config{})
+				_, other := sim.Join("web-2", agent.Config{})
 				transport := agentconn.Transport(t, cfg)
 				transport.ForceAttemptHTTP2 = http2
 				defer transport.CloseIdleConnections()
@@ -56,7 +56,7 @@ func TestStreamIsBoundToClientCertificate(t *testing.T) {
 					{"web-1", `"commands":1`, time.Second},
 				} {
 					if step.node != "" {
-						sc.SendCommand(step.node)
+						sim.SendCommand(step.node)
 					}
 					time.Sleep(step.wait)
 					var got []string

@@ -14,25 +14,25 @@ import (
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
 func TestCommandLatencyByTransport(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		start := time.Now()
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		sc.StartAgent(cfg)
-		pollCfg, _ := sc.Join("web-2", agent.Config{Transport: "long_poll"})
-		sc.StartAgent(pollCfg)
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		sim.StartAgent(cfg)
+		pollCfg, _ := sim.Join("web-2", agent.Config{Transport: "long_poll"})
+		sim.StartAgent(pollCfg)
 		time.Sleep(5 * time.Minute)
-		sc.ExpectTransport("web-2", "long polling", "long_poll", "disabled")
-		if status := sc.ExpectTransport("web-1", "streaming", "stream", ""); status.Since.Sub(start) > time.Second {
+		sim.ExpectTransport("web-2", "long polling", "long_poll", "disabled")
+		if status := sim.ExpectTransport("web-1", "streaming", "stream", ""); status.Since.Sub(start) > time.Second {
 			t.Errorf("stream opened at %v, want within 1s of %v", status.Since, start)
 		}
-		sc.ExpectAck("web-1", "streaming", 10*time.Millisecond)
-		sc.ExpectAck("web-2", "long polling", 100*time.Millisecond)
+		sim.ExpectAck("web-1", "streaming", 10*time.Millisecond)
+		sim.ExpectAck("web-2", "long polling", 100*time.Millisecond)
 	})
 }
 
@@ -40,14 +40,15 @@ func TestCommandLatencyByTransport(t *testing.T) {
 // rate limit and delay the first real command.
 func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		for range 10 {
-			run := sc.StartAgent(cfg)
-			for status := sc.Node("web-1").TransportStatus; status == nil || status.Transport != "stream"; status = sc.Node("web-1").TransportStatus {
+			run := sim.StartAgent(cfg)
+			status := sim.Node("web-1").TransportStatus
+			for ; status == nil || status.Transport != "stream"; status = sim.Node("web-1").TransportStatus {
 				time.Sleep(100 * time.Millisecond) // shorter intervals slow the test down
 			}
-			sc.ExpectAck("web-1", "after startup", 10*time.Millisecond)
+			sim.ExpectAck("web-1", "after startup", 10*time.Millisecond)
 			run.Stop()
 			time.Sleep(time.Minute)
 		}
@@ -59,11 +60,11 @@ func TestCommandRightAfterStartupIsNotDelayed(t *testing.T) {
 // burst of two.
 func TestForgedCursorsAreRateLimited(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{Transport: "long_poll"})
-		cfg, faults := sc.InjectFaults(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{Transport: "long_poll"})
+		cfg, faults := sim.InjectFaults(cfg)
 		faults.Inject(api.GetCursors, faultnet.Respond(200, "application/json", `{"commands": 999999}`))
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(time.Minute)
 		start := time.Now()
 		time.Sleep(time.Minute)
@@ -102,24 +103,24 @@ func TestBrokenStreamFallsBackToLongPoll(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{})
-				cfg, faults := sc.InjectFaults(cfg)
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{})
+				cfg, faults := sim.InjectFaults(cfg)
 				faults.Inject(api.Stream, c.handler)
-				sc.StartAgent(cfg)
+				sim.StartAgent(cfg)
 				time.Sleep(time.Minute)
 				start := time.Now()
-				sc.ExpectTransport("web-1", "broken", "long_poll", c.reason)
-				sc.ExpectAck("web-1", "broken", time.Second)
+				sim.ExpectTransport("web-1", "broken", "long_poll", c.reason)
+				sim.ExpectAck("web-1", "broken", time.Second)
 				time.Sleep(8 * time.Minute)
-				sc.ExpectTransport("web-1", "still broken", "long_poll", c.reason)
+				sim.ExpectTransport("web-1", "still broken", "long_poll", c.reason)
 				if n := faults.Requests(api.Stream, start); n > 0 {
 					t.Errorf("got %d stream attempts before the retry interval, want 0", n)
 				}
 				faults.Reset()
 				time.Sleep(2 * time.Minute)
-				sc.ExpectTransport("web-1", "after recovery", "stream", "")
-				sc.ExpectAck("web-1", "after recovery", 10*time.Millisecond)
+				sim.ExpectTransport("web-1", "after recovery", "stream", "")
+				sim.ExpectAck("web-1", "after recovery", 10*time.Millisecond)
 			})
 		})
 	}
@@ -136,16 +137,16 @@ func TestBlockedHTTP2FallsBackToHTTP1(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{})
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{})
 				cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-					return http2Blocker{sc.Contract.Wrap(next), next.(*http.Transport).Protocols.HTTP2(), shouldHang}
+					return http2Blocker{sim.Contract.Wrap(next), next.(*http.Transport).Protocols.HTTP2(), shouldHang}
 				}
 				for range 2 {
-					run := sc.StartAgent(cfg)
+					run := sim.StartAgent(cfg)
 					time.Sleep(time.Minute)
-					sc.ExpectTransport("web-1", "without HTTP/2", "stream", "using HTTP/1.1 because HTTP/2 failed: ")
-					sc.ExpectAck("web-1", "without HTTP/2", 10*time.Millisecond)
+					sim.ExpectTransport("web-1", "without HTTP/2", "stream", "using HTTP/1.1 because HTTP/2 failed: ")
+					sim.ExpectAck("web-1", "without HTTP/2", 10*time.Millisecond)
 					run.Stop()
 				}
 			})
@@ -172,39 +173,39 @@ func (b http2Blocker) RoundTrip(r *http.Request) (*http.Response, error) {
 // stream later.
 func TestTransportPersistsAcrossRestart(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		cfg, faults := sc.InjectFaults(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		cfg, faults := sim.InjectFaults(cfg)
 		faults.Inject(api.Stream, faultnet.WithholdResponse)
-		run := sc.StartAgent(cfg)
+		run := sim.StartAgent(cfg)
 		time.Sleep(2 * time.Minute)
 		run.Stop()
 		start := time.Now()
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		time.Sleep(50 * time.Second)
-		sc.ExpectTransport("web-1", "after restart", "long_poll", "no data received")
+		sim.ExpectTransport("web-1", "after restart", "long_poll", "no data received")
 		if n := faults.Requests(api.Stream, start); n > 0 {
 			t.Errorf("got %d stream attempts right after the restart, want 0", n)
 		}
 		faults.Reset()
 		time.Sleep(time.Minute)
-		sc.ExpectTransport("web-1", "after recovery", "stream", "")
+		sim.ExpectTransport("web-1", "after recovery", "stream", "")
 	})
 }
 
 func TestOccasionalDisconnectsKeepStreamTransport(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		cfg, faults := sc.InjectFaults(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		cfg, faults := sim.InjectFaults(cfg)
 		faults.Inject(api.Stream, faultnet.AbortAfter(55*time.Second))
-		sc.StartAgent(cfg)
+		sim.StartAgent(cfg)
 		for range 5 {
 			time.Sleep(time.Minute)
-			sc.ExpectAck("web-1", "disconnected every minute", 5*time.Second)
+			sim.ExpectAck("web-1", "disconnected every minute", 5*time.Second)
 		}
-		sc.ExpectTransport("web-1", "disconnected every minute", "stream", "")
-		if got := strings.Join(sc.Events(""), " "); strings.Contains(got, "offline") {
+		sim.ExpectTransport("web-1", "disconnected every minute", "stream", "")
+		if got := strings.Join(sim.Events(""), " "); strings.Contains(got, "offline") {
 			t.Errorf("events = %s, want no node_offline", got)
 		}
 	})
@@ -224,31 +225,31 @@ func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{})
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{})
 				if !c.stream {
 					cfg.Transport = "long_poll"
 				}
-				cfg, faults := sc.InjectFaults(cfg)
+				cfg, faults := sim.InjectFaults(cfg)
 				faults.Inject(api.GetCursors, c.handler)
 				if c.stream {
 					faults.Inject(api.Stream, faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"))
 				}
-				sc.StartAgent(cfg)
+				sim.StartAgent(cfg)
 				for range 5 {
 					time.Sleep(time.Minute)
-					sc.ExpectAck("web-1", "broken", 11*time.Second)
+					sim.ExpectAck("web-1", "broken", 11*time.Second)
 				}
 				time.Sleep(time.Minute) // with no commands to end them early, all long polls hit the fault
-				sc.ExpectTransport("web-1", "broken", "interval", "long poll failed: ")
+				sim.ExpectTransport("web-1", "broken", "interval", "long poll failed: ")
 				faults.Reset()
 				time.Sleep(2 * time.Minute)
 				if c.stream {
-					sc.ExpectTransport("web-1", "after recovery", "stream", "")
+					sim.ExpectTransport("web-1", "after recovery", "stream", "")
 				} else {
-					sc.ExpectTransport("web-1", "after recovery", "long_poll", "disabled")
+					sim.ExpectTransport("web-1", "after recovery", "long_poll", "disabled")
 				}
-				sc.ExpectAck("web-1", "after recovery", 100*time.Millisecond)
+				sim.ExpectAck("web-1", "after recovery", 100*time.Millisecond)
 			})
 		})
 	}
@@ -257,17 +258,17 @@ func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 // A server outage must not trigger transport fallback.
 func TestStreamResumesAfterServerOutage(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
-		sc.StartAgent(cfg)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
+		sim.StartAgent(cfg)
 		for _, downtime := range []time.Duration{0, 10 * time.Second, 10 * time.Minute} {
 			time.Sleep(time.Minute)
-			sc.StopServer()
+			sim.StopServer()
 			time.Sleep(downtime)
-			sc.StartServer()
+			sim.StartServer()
 			time.Sleep(2 * time.Minute)
-			sc.ExpectTransport("web-1", "outage of "+downtime.String(), "stream", "")
-			sc.ExpectAck("web-1", "outage of "+downtime.String(), 10*time.Millisecond)
+			sim.ExpectTransport("web-1", "outage of "+downtime.String(), "stream", "")
+			sim.ExpectAck("web-1", "outage of "+downtime.String(), 10*time.Millisecond)
 		}
 	})
 }
@@ -278,16 +279,16 @@ func TestStreamOpensPromptlyAfterRenewal(t *testing.T) {
 	for name, downtime := range map[string]time.Duration{"due": 20 * time.Hour, "expired": 3 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{})
-				sc.StopServer()
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{})
+				sim.StopServer()
 				time.Sleep(downtime)
-				sc.StartServer()
-				sc.StartAgent(cfg)
+				sim.StartServer()
+				sim.StartAgent(cfg)
 				time.Sleep(15 * time.Second) // allows two failures while connections are replaced
-				sc.ExpectAck("web-1", name, 10*time.Millisecond)
+				sim.ExpectAck("web-1", name, 10*time.Millisecond)
 				time.Sleep(10 * time.Second)
-				sc.ExpectTransport("web-1", name, "stream", "")
+				sim.ExpectTransport("web-1", name, "stream", "")
 			})
 		})
 	}
@@ -300,18 +301,18 @@ func TestBlackholedConnectionIsReplaced(t *testing.T) {
 	for name, transport := range map[string]string{"stream": "auto", "long poll": "long_poll"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{Transport: transport})
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{Transport: transport})
 				faults := &faultnet.Blackhole{Next: cfg.Dial}
 				cfg.Dial = faults.Dial
-				sc.StartAgent(cfg)
+				sim.StartAgent(cfg)
 				for range 2 {
 					time.Sleep(2 * time.Minute)
 					faults.DropTraffic()
-					sc.ExpectAck("web-1", "blackholed", time.Minute)
+					sim.ExpectAck("web-1", "blackholed", time.Minute)
 				}
 				time.Sleep(time.Minute)
-				sc.ExpectAck("web-1", "afterward", 100*time.Millisecond)
+				sim.ExpectAck("web-1", "afterward", 100*time.Millisecond)
 			})
 		})
 	}
@@ -326,19 +327,19 @@ func TestNudgesAreCoalesced(t *testing.T) {
 	if !testenv.IsFull() {
 		perOperator = 10
 	}
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		cfg, _ := sc.Join("web-1", agent.Config{})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		cfg, _ := sim.Join("web-1", agent.Config{})
 		transport := agentconn.Transport(t, cfg)
 		defer transport.CloseIdleConnections()
 		events, closeStream := agentconn.ReadStream(t, transport, "https://server")
 		defer closeStream()
-		operatorTransport := &http.Transport{DialContext: sc.DialOperatorAPI, MaxIdleConnsPerHost: 20}
+		operatorTransport := &http.Transport{DialContext: sim.DialOperatorAPI, MaxIdleConnsPerHost: 20}
 		defer operatorTransport.CloseIdleConnections()
 		// The server runs only a few requests per token at a time, so a burst needs many.
 		var clients []*client.Client
 		for i := range operators {
 			req := api.CreateOperatorTokenRequest{Name: fmt.Sprint("operator-", i), Scope: api.ScopeAdmin}
-			header := http.Header{"Authorization": {"Bearer " + simcluster.Must(sc, api.CreateOperatorToken, req).Token}}
+			header := http.Header{"Authorization": {"Bearer " + simfleet.Must(sim, api.CreateOperatorToken, req).Token}}
 			clients = append(clients, client.New("http://server", operatorTransport, header))
 		}
 		synctest.Wait()
@@ -367,7 +368,7 @@ func TestNudgesAreCoalesced(t *testing.T) {
 			t.Errorf("got %d events for %d commands, ending with %s; want at most a third and the final cursor",
 				n, sent, last)
 		}
-		if queued := simcluster.Must(sc, api.GetStatus, api.StatusRequest{}).Commands[api.Queued]; queued != sent {
+		if queued := simfleet.Must(sim, api.GetStatus, api.StatusRequest{}).Commands[api.Queued]; queued != sent {
 			t.Errorf("queued commands = %d, want %d", queued, sent)
 		}
 	})

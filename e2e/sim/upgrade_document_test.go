@@ -8,7 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/faultnet"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // An outdated agent polls its upgrade document, and accepts only genuine, current ones.
@@ -22,17 +22,17 @@ func TestAgentRejectsForgedUpgradeDocuments(t *testing.T) {
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-				cfg, _ := sc.Join("web-1", agent.Config{})
+			simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+				cfg, _ := sim.Join("web-1", agent.Config{})
 				faults := faultnet.New()
 				defer faults.Close()
 				cfg.WrapTransport = faults.Wrap
 				faults.Inject(api.Heartbeat, faultnet.ForgeError(api.UpgradeRequired))
 				faults.Inject(api.GetUpgrade, handler)
-				sc.StartAgent(cfg)
+				sim.StartAgent(cfg)
 				time.Sleep(2 * time.Minute)
-				if sc.CountEvents("agent_upgrade_refused") == 0 {
-					t.Errorf("events = %v, want agent_upgrade_refused", sc.Events(""))
+				if sim.CountEvents("agent_upgrade_refused") == 0 {
+					t.Errorf("events = %v, want agent_upgrade_refused", sim.Events(""))
 				}
 				if s, err := agent.ReadStatus(cfg); err != nil || s.Upgrade != nil || s.UpgradesDisabled == "" {
 					t.Errorf("ReadStatus() = %+v, %v, want no request and, without a launcher, upgrades disabled", s, err)

@@ -14,9 +14,9 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 const (
@@ -28,11 +28,11 @@ const (
 // test is not parallel, so that it does not compete for CPU.
 func TestConcurrentAgents(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	c := suite.NewCluster(t)
-	c.Start("")
-	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
-	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: agentCount}),
-		http.Header{"Authorization": {"Bearer " + c.Token}})
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
+	l := &loadTest{t: t, fleet: fleet, responses: map[string]int{}}
+	l.operator = client.New(fleet.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: agentCount}),
+		http.Header{"Authorization": {"Bearer " + fleet.Token}})
 	var wg sync.WaitGroup
 	for range agentCount {
 		wg.Go(func() {
@@ -43,12 +43,12 @@ func TestConcurrentAgents(t *testing.T) {
 	}
 	wg.Wait()
 	l.report()
-	for state, n := range cluster.Must(c, api.GetStatus, api.StatusRequest{}).Commands {
+	for state, n := range testfleet.Must(fleet, api.GetStatus, api.StatusRequest{}).Commands {
 		if n != 0 {
 			t.Errorf("%d commands are still %s", n, state)
 		}
 	}
-	for line := range strings.Lines(c.Logs()) {
+	for line := range strings.Lines(fleet.Logs()) {
 		for _, bad := range []string{"database is locked", "level=ERROR", "panic", "DATA RACE"} {
 			if strings.Contains(line, bad) {
 				t.Errorf("unexpected server log line: %s", line)
@@ -60,7 +60,7 @@ func TestConcurrentAgents(t *testing.T) {
 // loadTest generates load and collects the results.
 type loadTest struct {
 	t        *testing.T
-	cluster  *cluster.Cluster
+	fleet    *testfleet.Fleet
 	operator *client.Client
 
 	mu        sync.Mutex
@@ -80,10 +80,10 @@ func (l *loadTest) runAgent(ctx context.Context) error {
 		heartbeat := api.HeartbeatRequest{
 			CPUCores: 1, MemBytes: 1 << 30, DiskBytes: 1 << 30, Seq: n + 1, Hello: &api.Hello{Hostname: "load-test"},
 		}
-		if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.Heartbeat, heartbeat); err != nil {
+		if _, err := testfleet.CallAsAgent(ctx, fakeAgent, api.Heartbeat, heartbeat); err != nil {
 			return fmt.Errorf("heartbeat: %w", err)
 		}
-		if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.GetCursors, api.CursorsRequest{}); err != nil {
+		if _, err := testfleet.CallAsAgent(ctx, fakeAgent, api.GetCursors, api.CursorsRequest{}); err != nil {
 			return fmt.Errorf("cursors: %w", err)
 		}
 		if err := l.runCommand(ctx, fakeAgent); err != nil {
@@ -100,23 +100,23 @@ func (l *loadTest) runAgent(ctx context.Context) error {
 	return nil
 }
 
-func (l *loadTest) join(ctx context.Context) (*cluster.FakeAgent, error) {
+func (l *loadTest) join(ctx context.Context) (*testfleet.FakeAgent, error) {
 	token, err := client.Call(ctx, l.operator, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 	if err != nil {
 		return nil, fmt.Errorf("create join token: %w", err)
 	}
-	return cluster.JoinFakeAgent(ctx, token, l.countResponses)
+	return testfleet.JoinFakeAgent(ctx, token, l.countResponses)
 }
 
 // runCommand queues a command, then fetches, acks and completes it as fakeAgent.
-func (l *loadTest) runCommand(ctx context.Context, fakeAgent *cluster.FakeAgent) error {
+func (l *loadTest) runCommand(ctx context.Context, fakeAgent *testfleet.FakeAgent) error {
 	_, err := client.Call(ctx, l.operator, api.SendCommand, api.SendCommandRequest{
 		Node: fakeAgent.ID, Kind: api.Stop.Name(), Payload: json.RawMessage(`{"app_id": "app_1", "app": "web"}`),
 	})
 	if err != nil {
 		return fmt.Errorf("send command: %w", err)
 	}
-	page, err := cluster.CallAsAgent(ctx, fakeAgent, api.FetchCommands, api.CommandsRequest{})
+	page, err := testfleet.CallAsAgent(ctx, fakeAgent, api.FetchCommands, api.CommandsRequest{})
 	if err != nil || len(page.Commands) != 1 {
 		return fmt.Errorf("fetched %d commands, want 1: %w", len(page.Commands), errors.Join(err, ctx.Err()))
 	}
@@ -125,11 +125,11 @@ func (l *loadTest) runCommand(ctx context.Context, fakeAgent *cluster.FakeAgent)
 	if err := errors.Join(json.Unmarshal(page.Commands[0], &item), json.Unmarshal([]byte(item.Data), &c)); err != nil {
 		return fmt.Errorf("read command: %w", err)
 	}
-	if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
+	if _, err := testfleet.CallAsAgent(ctx, fakeAgent, api.Ack, api.AckRequest{ID: c.ID}); err != nil {
 		return fmt.Errorf("ack: %w", err)
 	}
 	result := api.ResultRequest{ID: c.ID, Result: api.Result{Status: api.OutcomeSucceeded}}
-	if _, err := cluster.CallAsAgent(ctx, fakeAgent, api.PostResult, result); err != nil {
+	if _, err := testfleet.CallAsAgent(ctx, fakeAgent, api.PostResult, result); err != nil {
 		return fmt.Errorf("result: %w", err)
 	}
 	return nil
@@ -193,11 +193,11 @@ func (l *loadTest) report() {
 func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	c := suite.NewCluster(t)
-	c.Start("")
-	l := &loadTest{t: t, cluster: c, responses: map[string]int{}}
-	l.operator = client.New(c.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: 16}),
-		http.Header{"Authorization": {"Bearer " + c.Token}})
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
+	l := &loadTest{t: t, fleet: fleet, responses: map[string]int{}}
+	l.operator = client.New(fleet.URL, l.countResponses(&http.Transport{MaxIdleConnsPerHost: 16}),
+		http.Header{"Authorization": {"Bearer " + fleet.Token}})
 	var mu sync.Mutex
 	committed := map[string]bool{}
 	var wg sync.WaitGroup
@@ -224,7 +224,7 @@ func TestCanceledRequestsDoNotLoseOtherWrites(t *testing.T) {
 	}
 	wg.Wait()
 	l.report()
-	found := cluster.JoinTokenIDs(c)
+	found := testfleet.JoinTokenIDs(fleet)
 	for id := range committed {
 		if !found[id] {
 			t.Errorf("acknowledged token %s was not stored", id)

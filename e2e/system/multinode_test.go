@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -40,7 +40,7 @@ func expectAppResponse(t *testing.T, address, text string) {
 // multiNodeFixture is a server whose nodes are containers on a private network.
 type multiNodeFixture struct {
 	t       *testing.T
-	cluster *cluster.Cluster
+	fleet   *testfleet.Fleet
 	archive *api.Archive
 	addrs   map[string]string // published app address by node name
 }
@@ -48,7 +48,7 @@ type multiNodeFixture struct {
 // deploy deploys a revision that serves text.
 func (fx *multiNodeFixture) deploy(text string) {
 	fx.t.Helper()
-	cluster.Must(fx.cluster, api.DeployApp, api.DeployAppRequest{App: "web", AppDefinition: api.AppDefinition{
+	testfleet.Must(fx.fleet, api.DeployApp, api.DeployAppRequest{App: "web", AppDefinition: api.AppDefinition{
 		Placement: api.Placement{Labels: api.Labels{"site": "lab"}},
 		SingleService: api.SingleService{
 			Archive: fx.archive, Command: []string{"./program", "serve"}, Env: map[string]string{"TEXT": text},
@@ -62,7 +62,7 @@ func (fx *multiNodeFixture) deploy(text string) {
 func (fx *multiNodeFixture) waitForDeployment(node string, revision int64, state api.DeploymentState) {
 	fx.t.Helper()
 	wait.For(fx.t, node+"'s deployment", func() error {
-		for _, d := range cluster.Must(fx.cluster, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
+		for _, d := range testfleet.Must(fx.fleet, api.ListDeployments, api.ListDeploymentsRequest{App: "web"}).Items {
 			if d.Node != node || d.Revision != revision {
 				continue
 			}
@@ -81,7 +81,7 @@ func (fx *multiNodeFixture) waitForOfflineInRollout(want ...string) {
 	wait.For(fx.t, "the rollout", func() error {
 		var got []string
 		req := api.ListRolloutNodesRequest{Rollout: "web", State: api.RolloutNodeOffline}
-		for _, n := range cluster.Must(fx.cluster, api.ListRolloutNodes, req).Items {
+		for _, n := range testfleet.Must(fx.fleet, api.ListRolloutNodes, req).Items {
 			got = append(got, n.Node)
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
@@ -94,7 +94,7 @@ func (fx *multiNodeFixture) waitForOfflineInRollout(want ...string) {
 func (fx *multiNodeFixture) waitForPresence(node string, want api.Presence) {
 	fx.t.Helper()
 	wait.For(fx.t, node, func() error {
-		if n := cluster.Must(fx.cluster, api.GetNode, api.NodeRequest{Node: node}); n.Presence != want {
+		if n := testfleet.Must(fx.fleet, api.GetNode, api.NodeRequest{Node: node}); n.Presence != want {
 			return fmt.Errorf("node is %s", n.Presence)
 		}
 		return nil
@@ -109,14 +109,14 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	dockerenv.Require(t)
 	t.Parallel()
 	network := dockerenv.NewNetwork(t)
-	c := cluster.New(t, cluster.Config{
+	fleet := testfleet.New(t, testfleet.Config{
 		BinDir: suite.BinDir(t), AgentAddr: network.Gateway + ":8443", OperatorAddr: proc.FreeAddr(t),
 	})
-	c.Start("")
-	fx := &multiNodeFixture{t: t, cluster: c, archive: suite.UploadArchive(t, c), addrs: map[string]string{}}
+	fleet.Start("")
+	fx := &multiNodeFixture{t: t, fleet: fleet, archive: suite.UploadArchive(t, fleet), addrs: map[string]string{}}
 	machines := map[string]*dockerenv.Machine{}
 	for _, name := range []string{"partitioned", "killed", "restored"} {
-		token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
+		token := testfleet.Must(fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 			Name: name, Labels: api.Labels{"site": "lab"}, AutoApprove: true,
 		})
 		fx.addrs[name] = proc.FreeAddr(t)
@@ -164,10 +164,10 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	dockerenv.Require(t)
 	t.Parallel()
-	c := suite.NewCluster(t)
-	c.Start("")
-	left, right := c.Join("left"), c.Join("right")
-	for _, n := range []*cluster.Node{left, right} {
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
+	left, right := fleet.Join("left"), fleet.Join("right")
+	for _, n := range []*testfleet.Node{left, right} {
 		n.Start("")
 		t.Cleanup(func() {
 			n.Process.Kill()
@@ -181,26 +181,26 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	for app, service := range map[string]api.SingleService{
 		"web": {Image: image, Port: 8080, MinReadyS: 1},
 		"tool": {
-			Archive:   suite.UploadArchive(t, c),
+			Archive:   suite.UploadArchive(t, fleet),
 			Command:   []string{"./program", "serve"},
 			Env:       map[string]string{"TEXT": "hello"},
 			Port:      8080,
 			MinReadyS: 1,
 		},
 	} {
-		apps[app] = cluster.Must(c, api.PutApp, api.PutAppRequest{App: app, AppDefinition: api.AppDefinition{
-			SingleService: service, Placement: api.Placement{Labels: cluster.Labels},
+		apps[app] = testfleet.Must(fleet, api.PutApp, api.PutAppRequest{App: app, AppDefinition: api.AppDefinition{
+			SingleService: service, Placement: api.Placement{Labels: testfleet.Labels},
 		}}).App
 		t.Cleanup(func() { // app processes outlive the agent
-			_, err := cluster.Call(c, api.DeleteApp,
+			_, err := testfleet.Call(fleet, api.DeleteApp,
 				api.DeleteAppRequest{WriteOptions: api.WriteOptions{Wait: api.MaxWait}, App: app})
 			if err != nil {
 				t.Error(err)
 			}
 		})
-		cluster.Must(c, api.DeployApp, api.DeployAppRequest{App: app})
+		testfleet.Must(fleet, api.DeployApp, api.DeployAppRequest{App: app})
 	}
-	s := &sharedMachine{t, c}
+	s := &sharedMachine{t, fleet}
 	s.waitForDeployments("the initial deployments",
 		map[string]api.DeploymentState{"left": api.DeploymentRunning, "right": api.DeploymentRunning})
 
@@ -208,7 +208,7 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	left.Process.Kill()
 	left.Start("")
 	for app, a := range apps {
-		cluster.Must(c, api.SendCommand, api.SendCommandRequest{
+		testfleet.Must(fleet, api.SendCommand, api.SendCommandRequest{
 			Node: left.ID, Kind: api.Remove.Name(), Payload: fmt.Appendf(nil, `{"app_id": %q, "app": %q}`, a.ID, app),
 		})
 	}
@@ -219,10 +219,10 @@ func TestAgentsOnOneMachineAreIsolated(t *testing.T) {
 	}
 }
 
-// sharedMachine is a cluster whose nodes all run on this machine.
+// sharedMachine is a fleet whose nodes all run on this machine.
 type sharedMachine struct {
-	t       *testing.T
-	cluster *cluster.Cluster
+	t     *testing.T
+	fleet *testfleet.Fleet
 }
 
 // waitForDeployments waits until each node's deployments are in the wanted
@@ -231,7 +231,7 @@ func (s *sharedMachine) waitForDeployments(when string, want map[string]api.Depl
 	s.t.Helper()
 	var all []api.Deployment
 	wait.For(s.t, when, func() error {
-		all = cluster.Must(s.cluster, api.ListDeployments, api.ListDeploymentsRequest{}).Items
+		all = testfleet.Must(s.fleet, api.ListDeployments, api.ListDeploymentsRequest{}).Items
 		for _, d := range all {
 			if d.State != want[d.Node] {
 				return fmt.Errorf("%s on %s is %s: %s", d.App, d.Node, d.State, d.Message)

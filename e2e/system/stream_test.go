@@ -21,17 +21,17 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/agentconn"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // queueCommand queues a no-op command, which advances the node's commands
 // cursor, the counter that notifies the agent of new commands.
-func queueCommand(c *cluster.Cluster, node string) {
-	cluster.Must(c, api.SendCommand, api.SendCommandRequest{
+func queueCommand(fleet *testfleet.Fleet, node string) {
+	testfleet.Must(fleet, api.SendCommand, api.SendCommandRequest{
 		Node: node, Kind: "stop", Payload: []byte(`{"app_id": "app_1", "app": "web"}`),
 	})
 }
@@ -45,7 +45,7 @@ type streamReader interface {
 
 // expectStreamEvents verifies that r receives the initial cursors, an update
 // and the final revoked event.
-func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, r streamReader) {
+func expectStreamEvents(t *testing.T, fleet *testfleet.Fleet, node string, r streamReader) {
 	t.Helper()
 	expect := func(what, last string, end bool) {
 		t.Helper()
@@ -59,9 +59,9 @@ func expectStreamEvents(t *testing.T, c *cluster.Cluster, node string, r streamR
 		})
 	}
 	expect("the first event", `cursors {"trust":1,.*"commands":0\b.*}`, false)
-	queueCommand(c, node)
+	queueCommand(fleet, node)
 	expect("the cursor update", `cursors {"trust":1,.*"commands":1\b.*}`, false)
-	cluster.Must(c, api.RevokeNode, api.RevokeNodeRequest{Node: node})
+	testfleet.Must(fleet, api.RevokeNode, api.RevokeNodeRequest{Node: node})
 	expect("the revoked event", `revoked {}`, true)
 }
 
@@ -93,14 +93,14 @@ func TestStreamWorksWithCurl(t *testing.T) {
 	if err != nil {
 		testenv.SkipOrFailInCI(t, "curl is missing; install it")
 	}
-	c := suite.NewCluster(t)
-	c.Start("")
-	_, port, err := net.SplitHostPort(c.AgentAddr)
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
+	_, port, err := net.SplitHostPort(fleet.AgentAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, version := range []string{"--http1.1", "--http2"} {
-		node := c.Join("web" + strings.NewReplacer("-", "", ".", "").Replace(version))
+		node := fleet.Join("web" + strings.NewReplacer("-", "", ".", "").Replace(version))
 		id, dir := agentconn.ReadIdentity(t, node.State), t.TempDir()
 		for name, text := range map[string]string{"key.pem": id.Key, "cert.pem": id.Certificate, "ca.pem": id.CAs[0]} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -119,7 +119,7 @@ func TestStreamWorksWithCurl(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(p.Kill)
-		expectStreamEvents(t, c, node.Name, curlReader{p})
+		expectStreamEvents(t, fleet, node.Name, curlReader{p})
 		if code, err := p.Wait(wait.Timeout); code != 0 || err != nil {
 			t.Errorf("curl %s: exit code = %d (error: %v), want 0: %s", version, code, err, p.Stderr())
 		}
@@ -152,15 +152,15 @@ func (r sseReader) read() (events string, ended bool) {
 
 func TestStreamWorksWithIndependentSSEClient(t *testing.T) {
 	t.Parallel()
-	c := suite.NewCluster(t)
-	c.Start("")
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
 	for _, http2 := range []bool{false, true} {
-		node := c.Join(map[bool]string{false: "web-1", true: "web-2"}[http2])
+		node := fleet.Join(map[bool]string{false: "web-1", true: "web-2"}[http2])
 		transport := &http.Transport{TLSClientConfig: agentconn.TLSConfig(t, node.State), ForceAttemptHTTP2: http2}
 		defer transport.CloseIdleConnections()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
-		r, err := http.NewRequestWithContext(ctx, "GET", "https://"+c.AgentAddr+api.Stream.Path, nil)
+		r, err := http.NewRequestWithContext(ctx, "GET", "https://"+fleet.AgentAddr+api.Stream.Path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -169,7 +169,7 @@ func TestStreamWorksWithIndependentSSEClient(t *testing.T) {
 		reader := sseReader{events: make(chan string, 100), ended: make(chan error, 1), seen: &strings.Builder{}}
 		connection.SubscribeToAll(func(e sse.Event) { reader.events <- e.Type + " " + e.Data + "\n" })
 		go func() { reader.ended <- connection.Connect() }()
-		expectStreamEvents(t, c, node.Name, reader)
+		expectStreamEvents(t, fleet, node.Name, reader)
 		if err := <-reader.ended; errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
@@ -178,18 +178,18 @@ func TestStreamWorksWithIndependentSSEClient(t *testing.T) {
 
 func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 	t.Parallel()
-	c := suite.NewCluster(t)
-	c.Start("")
+	fleet := suite.NewFleet(t)
+	fleet.Start("")
 	streams := make([]chan string, 100)
 	var wg sync.WaitGroup
 	for worker := range 8 {
 		wg.Go(func() {
 			for i := worker; i < len(streams); i += 8 {
-				token := cluster.Must(c, api.CreateJoinToken, api.CreateJoinTokenRequest{
+				token := testfleet.Must(fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 					AllowMachineReuse: true, AutoApprove: true,
 				})
 				cfg := agent.Config{StateDir: filepath.Join(t.TempDir(), "state"), Log: slog.New(slog.DiscardHandler)}
-				opts := agent.JoinOptions{URL: "https://" + c.AgentAddr, Token: token.Token, Pin: token.CASHA256}
+				opts := agent.JoinOptions{URL: "https://" + fleet.AgentAddr, Token: token.Token, Pin: token.CASHA256}
 				if _, err := agent.Join(t.Context(), cfg, opts); err != nil {
 					t.Error(err)
 					return
@@ -199,7 +199,7 @@ func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 					ForceAttemptHTTP2: i%2 == 0,
 				}
 				t.Cleanup(transport.CloseIdleConnections)
-				streams[i], _ = agentconn.ReadStream(t, transport, "https://"+c.AgentAddr)
+				streams[i], _ = agentconn.ReadStream(t, transport, "https://"+fleet.AgentAddr)
 				<-streams[i]
 			}
 		})
@@ -208,11 +208,11 @@ func TestGracefulShutdownWithOpenStreams(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	if code, err := c.ServerProcess.Stop(); code != 0 || err != nil {
+	if code, err := fleet.ServerProcess.Stop(); code != 0 || err != nil {
 		t.Errorf("exit code with %d open streams = %d (error: %v), want 0: %s",
-			len(streams), code, err, c.ServerProcess.Stderr())
+			len(streams), code, err, fleet.ServerProcess.Stderr())
 	}
-	if walFiles, err := filepath.Glob(filepath.Join(c.DataDir, "*-wal")); err != nil || len(walFiles) > 0 {
+	if walFiles, err := filepath.Glob(filepath.Join(fleet.DataDir, "*-wal")); err != nil || len(walFiles) > 0 {
 		t.Errorf("database was not closed cleanly: found %v (error: %v)", walFiles, err)
 	}
 	for _, s := range streams {

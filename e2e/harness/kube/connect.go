@@ -10,13 +10,13 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
 // Beckon runs the CLI against a server and returns its standard output.
-func Beckon(t testing.TB, server *cluster.Cluster, args ...string) string {
+func Beckon(t testing.TB, server *testfleet.Fleet, args ...string) string {
 	t.Helper()
 	var stderr strings.Builder
 	cmd := exec.Command(filepath.Join(server.BinDir, "beckon"), args...)
@@ -31,7 +31,7 @@ func Beckon(t testing.TB, server *cluster.Cluster, args ...string) string {
 
 // HelmCommand runs beckon token create --kubernetes with additional flags, and returns
 // the command that it prints.
-func (c *Cluster) HelmCommand(t testing.TB, server *cluster.Cluster, flags ...string) string {
+func (c *Cluster) HelmCommand(t testing.TB, server *testfleet.Fleet, flags ...string) string {
 	t.Helper()
 	args := []string{"token", "create", "--kubernetes"}
 	if c.API == nil && !slices.Contains(flags, "--replaces") {
@@ -60,7 +60,7 @@ func (r *Release) ApprovalCode(t testing.TB) (name, code string) {
 }
 
 // Approve approves the cluster with the command in the pod's log.
-func (r *Release) Approve(t testing.TB, server *cluster.Cluster) {
+func (r *Release) Approve(t testing.TB, server *testfleet.Fleet) {
 	t.Helper()
 	name, code := r.ApprovalCode(t)
 	Beckon(t, server, "node", "approve", name, "--code", code)

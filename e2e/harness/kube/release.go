@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/helm"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
@@ -20,8 +20,8 @@ import (
 type Release struct {
 	Name          string
 	KubeNamespace string
-	Pod           *proc.Process     // the most recently started agent
-	Namespace     cluster.Namespace // Linux namespace to run the agent in; nil means the host's
+	Pod           *proc.Process       // the most recently started agent
+	Namespace     testfleet.Namespace // Linux namespace to run the agent in; nil means the host's
 
 	cluster  *Cluster
 	template podTemplate // the template that Pod was started from

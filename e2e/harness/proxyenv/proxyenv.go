@@ -14,7 +14,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/markdown"
 	"github.com/beckon-fleet/beckon/e2e/harness/netns"
@@ -22,6 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 	"github.com/beckon-fleet/beckon/e2e/harness/suite"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -30,7 +30,7 @@ import (
 type Env struct {
 	t         *testing.T
 	Net       *netns.Namespace
-	Cluster   *cluster.Cluster
+	Fleet     *testfleet.Fleet
 	dir       string // proxy configuration and logs; accessible to all users
 	archiveID string // file ID of the test app
 }
@@ -42,27 +42,27 @@ const nginxStreamModule = "/usr/lib/nginx/modules/ngx_stream_module.so"
 // requires root and starts no proxies.
 func New(t *testing.T) *Env {
 	ns := netns.New(t)
-	c := cluster.New(t, cluster.Config{
+	fleet := testfleet.New(t, testfleet.Config{
 		BinDir:       suite.BinDir(t),
 		AgentAddr:    ns.ExternalIP + ":8443",
 		OperatorAddr: proc.FreeAddr(t),
 		Flags:        []string{"--trusted-proxies", ns.ExternalIP},
 	})
-	c.Start("")
-	env := Attach(t, ns, c)
+	fleet.Start("")
+	env := Attach(t, ns, fleet)
 	env.uploadApp()
 	return env
 }
 
 // Attach is like [New] for an existing namespace and server, which must listen
 // on port 8443 of ns.ExternalIP. It uploads no app for [Env.CheckRoute].
-func Attach(t *testing.T, ns *netns.Namespace, c *cluster.Cluster) *Env {
+func Attach(t *testing.T, ns *netns.Namespace, fleet *testfleet.Fleet) *Env {
 	dir, err := os.MkdirTemp("", "beckon-proxies-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	env := &Env{t: t, Net: ns, Cluster: c, dir: dir}
+	env := &Env{t: t, Net: ns, Fleet: fleet, dir: dir}
 	env.must(os.Chmod(dir, 0o777))
 	return env
 }
@@ -201,7 +201,7 @@ func (env *Env) documentedConfig(name, port string) string {
 		"/etc/ssl/beckon.example.com", filepath.Join(env.dir, "site"),
 		"/etc/ssl/beckon-ca.crt", filepath.Join(env.dir, "ca.crt"),
 		"beckon.example.com:443", net.JoinHostPort(env.Net.GatewayIP, port),
-		"control.internal:8443", env.Cluster.AgentAddr,
+		"control.internal:8443", env.Fleet.AgentAddr,
 	).Replace(config) + "\n"
 }
 
@@ -212,7 +212,7 @@ func (env *Env) StartReverseProxies() {
 	if _, err := os.Stat(nginxStreamModule); err != nil {
 		testenv.SkipOrFailInCI(env.t, "the nginx stream module is required: install libnginx-mod-stream")
 	}
-	fleetCA, err := os.ReadFile(filepath.Join(env.Cluster.DataDir, "ca.crt"))
+	fleetCA, err := os.ReadFile(filepath.Join(env.Fleet.DataDir, "ca.crt"))
 	env.must(err)
 	env.writeFile("ca.crt", string(fleetCA))
 	env.startProxy("443", "haproxy", "-db", "-f", env.writeFile("haproxy.cfg", env.documentedConfig("haproxy", "443")))
@@ -268,5 +268,5 @@ func (env *Env) StartConnectProxy(proxy *connectproxy.Proxy) (url string) {
 
 // DialServer connects to the server's agent listener, ignoring the address.
 func (env *Env) DialServer(ctx context.Context, network, _ string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, network, env.Cluster.AgentAddr)
+	return new(net.Dialer).DialContext(ctx, network, env.Fleet.AgentAddr)
 }

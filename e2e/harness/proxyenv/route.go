@@ -17,9 +17,9 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -47,8 +47,8 @@ func (env *Env) uploadApp() {
 		env.must(err)
 	}
 	env.must(errors.Join(tw.Close(), zw.Close()))
-	operator := client.New(env.Cluster.URL, http.DefaultTransport, http.Header{
-		"Authorization": {"Bearer " + env.Cluster.Token},
+	operator := client.New(env.Fleet.URL, http.DefaultTransport, http.Header{
+		"Authorization": {"Bearer " + env.Fleet.Token},
 	})
 	file, err := client.Upload[api.PutFileResponse](context.Background(),
 		operator, api.PutFile, nil, &archive, int64(archive.Len()))
@@ -61,7 +61,7 @@ func (env *Env) uploadApp() {
 // "".
 func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 	app := "behind-" + strings.ToLower(rand.Text()[:8])
-	token := cluster.Must(env.Cluster, api.CreateJoinToken, api.CreateJoinTokenRequest{
+	token := testfleet.Must(env.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: app, AllowMachineReuse: true, AutoApprove: true, AllowSigned: route.Signed,
 	})
 	args := []string{
@@ -74,7 +74,7 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 	agent, err := proc.Start(env.Net.Enter(proc.Spec{
 		Name:   "agent",
 		LogDir: t.TempDir(),
-		Path:   filepath.Join(env.Cluster.BinDir, "beckon-agent"),
+		Path:   filepath.Join(env.Fleet.BinDir, "beckon-agent"),
 		Args:   args,
 		Env:    proc.Environ("HTTPS_PROXY="+route.ProxyURL, "NO_PROXY=", "SSL_CERT_FILE="+route.SystemCAs),
 	}))
@@ -97,7 +97,7 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 		return ""
 	}
 	wait.For(t, "the node", func() error {
-		n, err := cluster.Call(env.Cluster, api.GetNode, api.NodeRequest{Node: token.NodeID})
+		n, err := testfleet.Call(env.Fleet, api.GetNode, api.NodeRequest{Node: token.NodeID})
 		if err == nil && (n.Presence != api.Online || !route.Want.matches(n.TransportStatus)) {
 			err = fmt.Errorf("node is %s with notification transport %+v", n.Presence, n.TransportStatus)
 		}
@@ -110,7 +110,7 @@ func (env *Env) CheckRoute(t *testing.T, route Route) (node string) {
 
 // checkAppLifecycle deploys an app, reads its log, stops it and removes it.
 func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
-	cluster.Must(env.Cluster, api.DeployApp, api.DeployAppRequest{App: app, AppDefinition: api.AppDefinition{
+	testfleet.Must(env.Fleet, api.DeployApp, api.DeployAppRequest{App: app, AppDefinition: api.AppDefinition{
 		Placement: api.Placement{Node: node},
 		SingleService: api.SingleService{
 			Archive: &api.Archive{FileID: env.archiveID}, Command: []string{"./run.sh"}, MinReadyS: 1,
@@ -119,7 +119,7 @@ func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 	waitForState := func(want api.DeploymentState) {
 		t.Helper()
 		wait.For(t, "the deployment", func() error {
-			all, err := cluster.Call(env.Cluster, api.ListDeployments, api.ListDeploymentsRequest{App: app})
+			all, err := testfleet.Call(env.Fleet, api.ListDeployments, api.ListDeploymentsRequest{App: app})
 			if err == nil && (len(all.Items) != 1 || all.Items[0].State != want) {
 				err = fmt.Errorf("deployments are %+v", all.Items)
 			}
@@ -128,16 +128,16 @@ func (env *Env) checkAppLifecycle(t *testing.T, app, node string) {
 	}
 	waitForState(api.DeploymentRunning)
 	wait.For(t, "the log", func() error {
-		status, text := cluster.RawCall(t, env.Cluster, env.Cluster.Token,
+		status, text := testfleet.RawCall(t, env.Fleet, env.Fleet.Token,
 			"GET", "/api/v1/apps/"+app+"/logs", "text/plain", "")
 		if status != http.StatusOK || !strings.Contains(string(text), "app started") {
 			return fmt.Errorf("%d: %s", status, text)
 		}
 		return nil
 	})
-	cluster.Must(env.Cluster, api.StopApp, api.ChangeAppRequest{App: app})
+	testfleet.Must(env.Fleet, api.StopApp, api.ChangeAppRequest{App: app})
 	waitForState(api.DeploymentStopped)
-	cluster.Must(env.Cluster, api.DeleteApp, api.DeleteAppRequest{App: app})
+	testfleet.Must(env.Fleet, api.DeleteApp, api.DeleteAppRequest{App: app})
 	waitForState(api.DeploymentRemoved)
 }
 
@@ -148,7 +148,7 @@ func (env *Env) checkStaysOnline(t *testing.T, node string, expect Expectation, 
 	defer tick.Stop()
 	for end := time.Now().Add(duration); time.Now().Before(end); <-tick.C {
 		env.WaitForCommand(t, env.SendCommand(node))
-		n := cluster.Must(env.Cluster, api.GetNode, api.NodeRequest{Node: node})
+		n := testfleet.Must(env.Fleet, api.GetNode, api.NodeRequest{Node: node})
 		if !expect.matches(n.TransportStatus) {
 			t.Errorf("notification transport = %+v, want %+v", n.TransportStatus, expect)
 		}
@@ -160,7 +160,7 @@ func (env *Env) checkStaysOnline(t *testing.T, node string, expect Expectation, 
 
 // SendCommand queues a no-op command and returns its ID.
 func (env *Env) SendCommand(node string) (id string) {
-	return cluster.Must(env.Cluster, api.SendCommand, api.SendCommandRequest{
+	return testfleet.Must(env.Fleet, api.SendCommand, api.SendCommandRequest{
 		Node: node, Kind: api.Stop.Name(), Payload: []byte(`{"app_id": "app_1", "app": "none"}`), ExpiresInS: 3600,
 	}).ID
 }
@@ -171,13 +171,13 @@ func (env *Env) WaitForCommand(t *testing.T, id string) {
 	t.Helper()
 	var c api.CommandStatus
 	wait.For(t, "the command", func() error {
-		if c = cluster.Must(env.Cluster, api.GetCommand, api.CommandRequest{ID: id}); !c.State.Terminal() {
+		if c = testfleet.Must(env.Fleet, api.GetCommand, api.CommandRequest{ID: id}); !c.State.Terminal() {
 			return errors.New("command is " + string(c.State))
 		}
 		return nil
 	})
 	var kinds []string
-	for _, e := range cluster.Must(env.Cluster, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {
+	for _, e := range testfleet.Must(env.Fleet, api.ListEvents, api.ListEventsRequest{Subject: id}).Items {
 		kinds = append(kinds, e.Kind)
 	}
 	want := "command_queued command_delivered command_acked command_" + string(c.State)
@@ -189,7 +189,7 @@ func (env *Env) WaitForCommand(t *testing.T, id string) {
 // OfflineCount returns the number of times the node has gone offline.
 func (env *Env) OfflineCount(node string) (n int) {
 	for pageReq := (api.PageRequest{Limit: api.MaxPage}); ; {
-		page := cluster.Must(env.Cluster, api.ListEvents, api.ListEventsRequest{Node: node, PageRequest: pageReq})
+		page := testfleet.Must(env.Fleet, api.ListEvents, api.ListEventsRequest{Node: node, PageRequest: pageReq})
 		for _, e := range page.Items {
 			if e.Kind == "node_offline" {
 				n++

@@ -15,10 +15,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
 	"github.com/beckon-fleet/beckon/e2e/harness/build"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/dockerenv"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 var (
@@ -55,17 +55,17 @@ func Image(t testing.TB) string {
 	return name
 }
 
-// NewCluster returns a cluster on free loopback ports. Its server is not started.
-func NewCluster(t testing.TB) *cluster.Cluster {
+// NewFleet returns a fleet on free loopback ports. Its server is not started.
+func NewFleet(t testing.TB) *testfleet.Fleet {
 	t.Helper()
-	return cluster.New(t, cluster.Config{
+	return testfleet.New(t, testfleet.Config{
 		BinDir: BinDir(t), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t),
 	})
 }
 
 // UploadArchive uploads the test app for use with the process runtime. Its
 // command is ./program.
-func UploadArchive(t *testing.T, c *cluster.Cluster) *api.Archive {
+func UploadArchive(t *testing.T, fleet *testfleet.Fleet) *api.Archive {
 	t.Helper()
 	path, err := image.Archive()
 	if err != nil {
@@ -79,7 +79,7 @@ func UploadArchive(t *testing.T, c *cluster.Cluster) *api.Archive {
 	if err != nil {
 		t.Fatal(err)
 	}
-	operator := client.New(c.URL, http.DefaultTransport, http.Header{"Authorization": {"Bearer " + c.Token}})
+	operator := client.New(fleet.URL, http.DefaultTransport, http.Header{"Authorization": {"Bearer " + fleet.Token}})
 	file, err := client.Upload[api.PutFileResponse](context.Background(), operator, api.PutFile, nil, f, info.Size())
 	if err != nil {
 		t.Fatal(err)

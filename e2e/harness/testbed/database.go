@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -88,7 +88,7 @@ func (b *Database) join(name string) {
 func (b *Database) WaitForDatabaseFeature() {
 	b.t.Helper()
 	wait.For(b.t, "the node to offer managed databases", func() error {
-		n, err := cluster.Call(b.Server, api.GetNode, api.NodeRequest{Node: b.Node.ID})
+		n, err := testfleet.Call(b.Server, api.GetNode, api.NodeRequest{Node: b.Node.ID})
 		if err == nil && (n.Health == nil || !slices.Contains(n.Health.Features, api.FeatureManagedDatabases)) {
 			err = fmt.Errorf("health is %+v", n.Health)
 		}

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -36,7 +36,7 @@ func (b *Testbed) TransportTo(node, ip string) *http.Transport {
 func (b *Testbed) transport(node string, dial connectproxy.DialFunc, ip string) *http.Transport {
 	b.t.Helper()
 	roots := x509.NewCertPool()
-	ingress := cluster.Must(b.Server, api.GetNodeIngress, api.NodeRequest{Node: node})
+	ingress := testfleet.Must(b.Server, api.GetNodeIngress, api.NodeRequest{Node: node})
 	roots.AppendCertsFromPEM([]byte(ingress.InternalCA))
 	t := &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 100, ResponseHeaderTimeout: wait.Timeout,

@@ -13,12 +13,12 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/connectproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/internet"
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 )
 
 // publicAgentAddr is where the nodes of a [Mesh] reach the server.
@@ -37,7 +37,7 @@ func NewMesh(t testing.TB, binDir string) *Mesh {
 	t.Helper()
 	m := &Mesh{Internet: internet.New(t), Testbed: &Testbed{Dir: t.TempDir(), t: t}}
 	m.Client = m.Internet.AddPublicHost()
-	m.Server = cluster.New(t, cluster.Config{
+	m.Server = testfleet.New(t, testfleet.Config{
 		BinDir: binDir, StateRoot: t.TempDir(), AgentAddr: proc.FreeAddr(t), OperatorAddr: proc.FreeAddr(t),
 		Flags: []string{
 			"--agent-url", "https://" + publicAgentAddr, "--allow-signed", "--trusted-proxies", "127.0.0.1",
@@ -71,7 +71,7 @@ func (m *Mesh) listenOnInternet(address string) net.Listener {
 }
 
 // relayToServer connects a node to the server, which runs in the host's namespace.
-// Unless the cluster has two servers, it passes the node's address in a PROXY protocol
+// Unless the fleet has two servers, it passes the node's address in a PROXY protocol
 // header.
 func (m *Mesh) relayToServer(ctx context.Context, node net.Conn) {
 	defer node.Close()
@@ -167,13 +167,13 @@ func (m *Mesh) startProxy() (_ *mitmproxy.Proxy, url string) {
 // address of that node. It does not wait, so the nodes need not have Caddy.
 func (m *Mesh) EnableTunnel(gateway, n *MeshNode) (address string) {
 	m.t.Helper()
-	cluster.Must(m.Server, api.PutNodeIngress, api.PutNodeIngressRequest{
+	testfleet.Must(m.Server, api.PutNodeIngress, api.PutNodeIngressRequest{
 		Node: gateway.Node.ID, IngressSettings: api.IngressSettings{Enabled: true},
 	})
-	cluster.Must(m.Server, api.PutNodeMesh, api.PutNodeMeshRequest{
+	testfleet.Must(m.Server, api.PutNodeMesh, api.PutNodeMeshRequest{
 		Node: gateway.Node.ID, MeshSettings: api.MeshSettings{Enabled: true, Gateway: true},
 	})
-	return cluster.Must(m.Server, api.PutNodeMesh, api.PutNodeMeshRequest{
+	return testfleet.Must(m.Server, api.PutNodeMesh, api.PutNodeMeshRequest{
 		Node: n.Node.ID, MeshSettings: api.MeshSettings{Enabled: true},
 	}).Address
 }

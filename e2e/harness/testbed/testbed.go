@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/cluster"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/mitmproxy"
 	"github.com/beckon-fleet/beckon/e2e/harness/proc"
+	"github.com/beckon-fleet/beckon/e2e/harness/testfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
@@ -29,8 +29,8 @@ const BusyBox = "example.test/busybox:1"
 
 // Testbed is a running server and one of its nodes.
 type Testbed struct {
-	Server *cluster.Cluster
-	Node   *cluster.Node
+	Server *testfleet.Fleet
+	Node   *testfleet.Node
 	Engine *engine.Engine
 	Dir    string   // working directory of the CLI
 	Env    []string // additional environment of the CLI
@@ -55,7 +55,7 @@ func newUnstarted(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 	stateRoot := t.TempDir()
 	e := newEngine(t, kind)
 	agentAddr := strings.Replace(proc.FreeAddr(t), "127.0.0.1", e.Network.GatewayIP, 1)
-	server := cluster.New(t, cluster.Config{
+	server := testfleet.New(t, testfleet.Config{
 		BinDir: binDir, StateRoot: stateRoot, AgentAddr: agentAddr, OperatorAddr: proc.FreeAddr(t),
 		Flags: []string{"--agent-url", "https://" + agentAddr},
 	})
@@ -66,7 +66,7 @@ func newUnstarted(t testing.TB, binDir string, kind engine.Kind) *Testbed {
 
 // Attach returns a testbed for an existing server, for tests that set up their
 // own nodes. Its Node and Engine are nil.
-func Attach(t testing.TB, server *cluster.Cluster) *Testbed {
+func Attach(t testing.TB, server *testfleet.Fleet) *Testbed {
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(server.Logs())
@@ -225,7 +225,7 @@ func (b *Testbed) WaitForResponse(port int, want string) {
 func (b *Testbed) WaitForStatus(app string, state api.AppState, ready int) {
 	b.t.Helper()
 	wait.For(b.t, fmt.Sprintf("%s to be %s with %d ready", app, state, ready), func() error {
-		a, err := cluster.Call(b.Server, api.GetApp, api.AppRequest{App: app})
+		a, err := testfleet.Call(b.Server, api.GetApp, api.AppRequest{App: app})
 		if err == nil && (a.Status.State != state || a.Status.Ready != ready) {
 			err = fmt.Errorf("status is %+v", a.Status)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/agent"
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testcert"
 	"github.com/beckon-fleet/beckon/server/internal/console"
 )
@@ -30,10 +30,10 @@ volumes: {data: {}}
 // asks for its curl command. None of these may change anything.
 func TestEveryAction(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		a := &actionTester{t: t, sc: sc, untested: console.ActionNames()}
-		agents := startBuilders(sc, &a.builder, "web-1", "web-2")
-		a.admin, a.reader = signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		a := &actionTester{t: t, sim: sim, untested: console.ActionNames()}
+		agents := startBuilders(sim, &a.builder, "web-1", "web-2")
+		a.admin, a.reader = signIn(sim, sim.Token), signInWithScope(sim, "reader", api.ScopeRead)
 		a.testNodes()
 		a.testClusters()
 		a.testReleases()
@@ -59,7 +59,7 @@ func TestEveryAction(t *testing.T) {
 
 type actionTester struct {
 	t             *testing.T
-	sc            *simcluster.Cluster
+	sim           *simfleet.Fleet
 	admin, reader user
 	untested      []string
 	builder       fakebuilder.Builder
@@ -109,7 +109,7 @@ func (a *actionTester) do(page, action string, fields ...string) response {
 
 // lastChange returns the sequence number of the last successful audited request.
 func (a *actionTester) lastChange() int64 {
-	entries := simcluster.Must(a.sc, api.ListAudit, api.ListAuditRequest{NewestFirst: true}).Items
+	entries := simfleet.Must(a.sim, api.ListAudit, api.ListAuditRequest{NewestFirst: true}).Items
 	return entries[slices.IndexFunc(entries, func(e api.AuditEntry) bool { return e.Outcome == api.AuditOK })].Seq
 }
 
@@ -131,7 +131,7 @@ func (a *actionTester) testNodes() {
 	a.do("/tokens/join", "join-token/revoke")
 	a.expectText("/nodes?status=pending", "No matches")
 
-	_, joined := a.sc.JoinWithToken(api.CreateJoinTokenRequest{Name: "new", AllowMachineReuse: true}, agent.Config{})
+	_, joined := a.sim.JoinWithToken(api.CreateJoinTokenRequest{Name: "new", AllowMachineReuse: true}, agent.Config{})
 	a.expectText("/", "1 node awaiting approval")
 	a.do("/nodes", "node/approve", "code="+joined.ApprovalCode)
 	a.do("/nodes/new/settings", "node/rename", "name=edge")
@@ -195,7 +195,7 @@ func (a *actionTester) testApps() {
 
 func (a *actionTester) testIngress() {
 	// The agent is stopped, so that it does not start a proxy.
-	startNodes(a.sc, "proxy")[0].Stop()
+	startNodes(a.sim, "proxy")[0].Stop()
 	const node = "/nodes/proxy/ingress"
 	a.expectText(node, "Ingress Disabled")
 	cert, key := testcert.New(a.t, "Test CA", time.Now().Add(50*time.Hour), "*.site.test")
@@ -207,7 +207,7 @@ func (a *actionTester) testIngress() {
 	a.do(node, "node/ingress", "enabled=true", "http=:81", "https=:8443", "timeout=7", "image=caddy:3",
 		"proxies=10.0.0.0/8, ::1/128", "email=ana@site.test", "directory=https://ca.test", "roots="+cert)
 	a.do(node, "node/ingress") // must preserve every setting
-	got := simcluster.Must(a.sc, api.GetNodeIngress, api.NodeRequest{Node: "proxy"}).Settings
+	got := simfleet.Must(a.sim, api.GetNodeIngress, api.NodeRequest{Node: "proxy"}).Settings
 	if !reflect.DeepEqual(got, want) {
 		a.t.Errorf("ingress settings = %+v, want %+v", got, want)
 	}
@@ -239,7 +239,7 @@ func (a *actionTester) testIngress() {
 
 func (a *actionTester) testMesh() {
 	// The agents are stopped, so that they do not start a proxy.
-	for _, n := range startNodes(a.sc, "home", "vps") {
+	for _, n := range startNodes(a.sim, "home", "vps") {
 		n.Stop()
 	}
 	const home, vps = "/nodes/home/mesh", "/nodes/vps/mesh"
@@ -258,7 +258,7 @@ func (a *actionTester) testMesh() {
 		Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "a"},
 		Endpoint: "vps.test", ListenPort: 4500, MTU: 1400,
 	}
-	got := simcluster.Must(a.sc, api.GetNodeMesh, api.NodeRequest{Node: "vps"}).Settings
+	got := simfleet.Must(a.sim, api.GetNodeMesh, api.NodeRequest{Node: "vps"}).Settings
 	if !reflect.DeepEqual(got, want) {
 		a.t.Errorf("mesh settings = %+v, want %+v", got, want)
 	}
@@ -302,7 +302,7 @@ func (a *actionTester) testCredentials() {
 	token := words[slices.IndexFunc(words, func(w string) bool { return strings.HasPrefix(w, "bkn_op_") })]
 	steps := []struct{ page, action string }{{"/tokens/sessions", "session/revoke"}, {"/tokens", "token/revoke"}}
 	for _, step := range steps {
-		ci := signIn(a.sc, token)
+		ci := signIn(a.sim, token)
 		ci.get("/apps").expect(http.StatusOK, "ci Deploy scope")
 		a.do(step.page, step.action)
 		ci.get("/apps").expect(http.StatusOK, "Sign in Operator token")
@@ -328,7 +328,7 @@ func (a *actionTester) testSettings() {
 	a.expectText(alerts, "No channels yet")
 }
 
-func (a *actionTester) testCommands(web2 *simcluster.Agent) {
+func (a *actionTester) testCommands(web2 *simfleet.Agent) {
 	a.do("/nodes/web-2/diagnostics", "node/diagnose")
 	time.Sleep(2 * time.Second)
 	web2.Stop()
@@ -351,17 +351,17 @@ func (a *actionTester) testCommands(web2 *simcluster.Agent) {
 }
 
 func (a *actionTester) testRecovery() {
-	cluster := joinCluster(a.sc, "restored", true)
-	backup := a.sc.Backup()
-	a.sc.Deploy("blog", "web:1")
-	a.sc.Deploy("wiki", "web:1")
+	cluster := joinCluster(a.sim, "restored", true)
+	backup := a.sim.Backup()
+	a.sim.Deploy("blog", "web:1")
+	a.sim.Deploy("wiki", "web:1")
 	waitForAgents()
-	a.sc.Restore(backup)
+	a.sim.Restore(backup)
 	waitForAgents()
-	a.admin, a.reader = signIn(a.sc, a.sc.Token), signInWithScope(a.sc, "reader-2", api.ScopeRead)
+	a.admin, a.reader = signIn(a.sim, a.sim.Token), signInWithScope(a.sim, "reader-2", api.ScopeRead)
 	a.expectText("/", "paused after a restore")
 	a.expectText("/recovery", "collection will resume at tier 2")
-	simcluster.Must(a.sc, api.DeleteNode, api.DeleteNodeRequest{Node: cluster.ID})
+	simfleet.Must(a.sim, api.DeleteNode, api.DeleteNodeRequest{Node: cluster.ID})
 
 	batch := a.firstLink("/batches", "/batches/")
 	a.do(batch, "batch/resume")
@@ -379,15 +379,15 @@ func (a *actionTester) testRecovery() {
 
 func TestBulkActions(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1", "web-2")
-		admin := signIn(sc, sc.Token)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1", "web-2")
+		admin := signIn(sim, sim.Token)
 		admin.post("/actions/app/deploy", url.Values{"app": {"shop"}, "compose": {shopCompose}, "labels": {"site=a"}})
 		waitForAgents()
 
 		admin.post("/actions/node/label?node=web-1&node=web-2", url.Values{"unset": {"site"}}).
 			expect(http.StatusOK, "Remove: shop on web-1").expect(http.StatusOK, "Remove: shop on web-2")
-		if labels := sc.Node("web-1").Labels; labels["site"] != "a" {
+		if labels := sim.Node("web-1").Labels; labels["site"] != "a" {
 			t.Errorf("labels before confirmation = %v, want site=a", labels)
 		}
 
@@ -400,16 +400,16 @@ func TestBulkActions(t *testing.T) {
 
 func TestEditorDoesNotOverwriteOtherDeploys(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1")
-		sc.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1")
+		sim.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
 		waitForAgents()
-		admin := signIn(sc, sc.Token)
+		admin := signIn(sim, sim.Token)
 		edit := admin.get("/apps/shop/edit").formValues()
 		edit.Set("compose", strings.Replace(shopCompose, "hunter2", "new", 1))
 		admin.post("/actions/app/plan", edit).expect(http.StatusOK, "new-in-env")
 
-		sc.Deploy("shop", "web:2")
+		sim.Deploy("shop", "web:2")
 		admin.post("/actions/app/deploy", edit).expect(http.StatusConflict, "changed from revision 1 to 2")
 		admin.post("/actions/app/deploy", url.Values{"app": {"shop"}, "compose": {shopCompose}}).
 			expect(http.StatusConflict, "already exists")
@@ -419,9 +419,9 @@ func TestEditorDoesNotOverwriteOtherDeploys(t *testing.T) {
 
 func TestNodeDialogsSurviveNameReuse(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1", "web-2")
-		admin, id := signIn(sc, sc.Token), sc.Node("web-1").ID
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1", "web-2")
+		admin, id := signIn(sim, sim.Token), sim.Node("web-1").ID
 		for _, tab := range []string{"", "/ingress", "/mesh", "/diagnostics", "/settings"} {
 			for _, target := range admin.get("/nodes/web-1"+tab).attributes("data-dialog", "") {
 				if !strings.Contains(target, id) {
@@ -435,10 +435,10 @@ func TestNodeDialogsSurviveNameReuse(t *testing.T) {
 
 		cordon := admin.get("/nodes/web-1").attributes("data-dialog", "/actions/node/cordon")[0]
 		admin.get(cordon).expect(http.StatusOK, "Cordon web-1?")
-		simcluster.Must(sc, api.UpdateNode, api.UpdateNodeRequest{Node: "web-1", Name: "old"})
-		simcluster.Must(sc, api.UpdateNode, api.UpdateNodeRequest{Node: "web-2", Name: "web-1"})
+		simfleet.Must(sim, api.UpdateNode, api.UpdateNodeRequest{Node: "web-1", Name: "old"})
+		simfleet.Must(sim, api.UpdateNode, api.UpdateNodeRequest{Node: "web-2", Name: "web-1"})
 		admin.post(cordon, nil).expect(http.StatusOK, "Cordoned web-1")
-		if got := sc.Node("old").Availability; got != api.Cordoned {
+		if got := sim.Node("old").Availability; got != api.Cordoned {
 			t.Errorf("availability of the original node = %s, want cordoned", got)
 		}
 	})
@@ -446,15 +446,15 @@ func TestNodeDialogsSurviveNameReuse(t *testing.T) {
 
 func TestNoRollbackToTheRunningRevision(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1")
-		admin := signIn(sc, sc.Token)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1")
+		admin := signIn(sim, sim.Token)
 		const broken = `{image: missing, pull_policy: never}`
 		for i, step := range []struct {
 			service string
 			buttons int
 		}{{`{image: "web:1"}`, 0}, {broken, 0}, {`{image: "web:2"}`, 1}} {
-			sc.DeployDefinition("shop", api.AppDefinition{Compose: "services: {web: " + step.service + "}"})
+			sim.DeployDefinition("shop", api.AppDefinition{Compose: "services: {web: " + step.service + "}"})
 			waitForAgents()
 			for _, page := range []string{"/apps/shop", "/apps/shop/revisions", "/rollouts/shop"} {
 				got := admin.get(page).expect(http.StatusOK, "").attributes("data-dialog", "/actions/app/rollback")

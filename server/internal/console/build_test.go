@@ -12,20 +12,20 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // unreachableRepository refuses connections, so a build from it fails at once.
 const unreachableRepository = "http://127.0.0.1:1/site.git"
 
 // deployUpload starts a build of the app "site" on web-1 and returns its page.
-func deployUpload(sc *simcluster.Cluster, u user) string {
+func deployUpload(sim *simfleet.Fleet, u user) string {
 	var file api.PutFileResponse
 	u.sendBody(http.MethodPut, "/api/v1/files?encrypt=true", "source",
-		"Authorization", "Bearer "+sc.Token, "Content-Type", "application/octet-stream").decode(&file)
+		"Authorization", "Bearer "+sim.Token, "Content-Type", "application/octet-stream").decode(&file)
 	req := api.DeployAppRequest{App: "site"}
 	req.Node, req.Build = "web-1", &api.BuildSpec{Context: &api.Archive{FileID: file.ID}}
-	return "/builds/" + simcluster.Must(sc, api.DeployApp, req).Build.ID
+	return "/builds/" + simfleet.Must(sim, api.DeployApp, req).Build.ID
 }
 
 func location(res response) string {
@@ -52,13 +52,13 @@ func (a *actionTester) testBuilds() {
 
 	req := api.PutAppRequest{App: "site"}
 	req.Node, req.Build = "web-1", &api.BuildSpec{Git: &api.GitSource{URL: unreachableRepository}}
-	simcluster.Must(a.sc, api.PutApp, req)
+	simfleet.Must(a.sim, api.PutApp, req)
 	a.testWebhook(app)
 	build = location(a.do(app, "app/rebuild", "no_cache=true"))
 	waitForAgents()
 	a.expectText(build, "Build of site Failed")
 
-	build = deployUpload(a.sc, a.admin)
+	build = deployUpload(a.sim, a.admin)
 	task := a.builder.Next(a.t)
 	a.do(build, "build/cancel")
 	task.Fail("canceled")
@@ -84,7 +84,7 @@ func (a *actionTester) testWebhook(app string) {
 }
 
 func (a *actionTester) testImages() {
-	fakebuilder.Push(a.t, a.admin.client, origin, a.sc.Token, "shop/web", "1.4")
+	fakebuilder.Push(a.t, a.admin.client, origin, a.sim.Token, "shop/web", "1.4")
 	a.expectText("/images", "shop/web 1.4 sha256:")
 	a.expectText("/images", "docker push server/shop/web:1.4")
 	a.do("/images", "image/remove")
@@ -107,11 +107,11 @@ func (a *actionTester) testGitCredentials() {
 
 func TestBuildPages(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		builder := new(fakebuilder.Builder)
-		startBuilders(sc, builder, "web-1")
-		admin, reader := signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
-		build := deployUpload(sc, admin)
+		startBuilders(sim, builder, "web-1")
+		admin, reader := signIn(sim, sim.Token), signInWithScope(sim, "reader", api.ScopeRead)
+		build := deployUpload(sim, admin)
 		task := builder.Next(t)
 		admin.crawl() // no link leads to the app, which does not exist yet
 		task.Succeed()
@@ -141,8 +141,8 @@ func TestBuildPages(t *testing.T) {
 				t.Errorf("%s shows the log or an action to a read token", path)
 			}
 		}
-		signInWithScope(sc, "owner", api.ScopeDeploy, "site").crawl()
-		other := signInWithScope(sc, "other", api.ScopeDeploy, "shop")
+		signInWithScope(sim, "owner", api.ScopeDeploy, "site").crawl()
+		other := signInWithScope(sim, "other", api.ScopeDeploy, "shop")
 		for _, path := range []string{build + "/stream", build + "/download"} {
 			reader.get(path).expect(http.StatusForbidden, "scope")
 			if res := other.get(path); res.StatusCode == http.StatusOK || strings.Contains(res.body, "hunter2") {
@@ -150,7 +150,7 @@ func TestBuildPages(t *testing.T) {
 			}
 		}
 
-		sc.Deploy("site", "web:1")
+		sim.Deploy("site", "web:1")
 		if page := admin.get("/apps/site"); len(page.attributes("id", "build-notice")) > 0 {
 			t.Error("the app's page still reports the failed build after a later deploy")
 		}
@@ -159,11 +159,11 @@ func TestBuildPages(t *testing.T) {
 
 func TestBuildLogStream(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		builder := new(fakebuilder.Builder)
-		startBuilders(sc, builder, "web-1")
-		admin := signIn(sc, sc.Token)
-		build := deployUpload(sc, admin)
+		startBuilders(sim, builder, "web-1")
+		admin := signIn(sim, sim.Token)
+		build := deployUpload(sim, admin)
 		task := builder.Next(t)
 		const pageLines = 1000
 		task.Log("first" + strings.Repeat("\nstep", pageLines))
@@ -191,8 +191,8 @@ func TestBuildLogStream(t *testing.T) {
 
 func TestGitFormsBuildTheRequest(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		admin := signIn(sc, sc.Token)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		admin := signIn(sim, sim.Token)
 		const common = "curl=&app=site&url=https://git.test/a.git%23main&dir=web/&"
 		source := api.GitSource{URL: "https://git.test/a.git", Ref: "main", Dir: "web"}
 		for query, want := range map[string]api.AppDefinition{

@@ -7,15 +7,15 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakekube"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 // joinCluster joins a fake cluster that has a sample inventory. Call
 // reportInventory to send the inventory to the server.
-func joinCluster(sc *simcluster.Cluster, name string, approve bool) *fakekube.Agent {
-	a := fakekube.Join(sc.T, simcluster.Must(sc, api.CreateJoinToken, api.CreateJoinTokenRequest{
+func joinCluster(sim *simfleet.Fleet, name string, approve bool) *fakekube.Agent {
+	a := fakekube.Join(sim.T, simfleet.Must(sim, api.CreateJoinToken, api.CreateJoinTokenRequest{
 		Name: name, AutoApprove: approve, Kubernetes: &api.KubernetesInstall{},
-	}), sc.DialFromAgent)
+	}), sim.DialFromAgent)
 	a.Resources = fakekube.Sample()
 	return a
 }
@@ -29,7 +29,7 @@ func reportInventory(t *testing.T, a *fakekube.Agent) {
 
 func (a *actionTester) expectScope(cluster string, want api.InventoryScope) {
 	a.t.Helper()
-	if got := simcluster.Must(a.sc, api.GetCluster, api.ClusterRequest{Cluster: cluster}).Scope; !got.Equal(want) {
+	if got := simfleet.Must(a.sim, api.GetCluster, api.ClusterRequest{Cluster: cluster}).Scope; !got.Equal(want) {
 		a.t.Errorf("scope = %+v, want %+v", got, want)
 	}
 }
@@ -43,7 +43,7 @@ func (a *actionTester) testClusters() {
 	a.do("/tokens/join", "join-token/revoke")
 
 	const cluster, settings = "/clusters/prod", "/clusters/prod/settings"
-	agent := joinCluster(a.sc, "prod", false)
+	agent := joinCluster(a.sim, "prod", false)
 	reportInventory(a.t, agent)
 	a.expectText("/connect/prod", "kubectl -n beckon logs deployment/beckon-kube-agent")
 	a.do("/nodes", "node/approve", "code="+agent.ApprovalCode)
@@ -77,13 +77,13 @@ func (a *actionTester) testClusters() {
 
 func TestClusterPages(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		const hostile = "<script>`x`</script>"
-		agent, waiting := joinCluster(sc, "prod", true), joinCluster(sc, "waiting", false)
+		agent, waiting := joinCluster(sim, "prod", true), joinCluster(sim, "waiting", false)
 		agent.Info.Version, agent.Resources[0].Status, waiting.Info.Release = hostile, hostile, "a; rm -rf ~"
 		reportInventory(t, agent)
 		reportInventory(t, waiting)
-		admin := signIn(sc, sc.Token)
+		admin := signIn(sim, sim.Token)
 		const resources = "/clusters/prod/resources"
 		for path, want := range map[string]string{
 			"/clusters/prod":    hostile,
@@ -122,7 +122,7 @@ func TestClusterPages(t *testing.T) {
 		// A dialog that was opened earlier does not undo another admin's change.
 		const edit = "/actions/cluster/scope?cluster=prod"
 		form := admin.get(edit).formValues()
-		simcluster.Must(sc, api.UpdateCluster, api.UpdateClusterRequest{
+		simfleet.Must(sim, api.UpdateCluster, api.UpdateClusterRequest{
 			Cluster: "prod", Pause: []api.Collector{api.CollectorServices}, ExcludeNamespaces: []string{"hr"},
 		})
 		form.Set("pods", "")

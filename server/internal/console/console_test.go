@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/server/internal/console"
 )
 
@@ -34,26 +34,26 @@ func (u user) crawl() map[string]response {
 
 func TestPagesRespectScopes(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1")
-		sc.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
-		sc.DeployDefinition("payroll", api.AppDefinition{
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1")
+		sim.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
+		sim.DeployDefinition("payroll", api.AppDefinition{
 			Compose: `services: {web: {image: web, x-beckon: {routes: [{host: a.test, redirect: "http://b.test"}]}}}`,
 		})
-		reportInventory(t, joinCluster(sc, "prod", true))
-		createDatabase(sc, "orders")
-		simcluster.Must(sc, api.BackupDatabase, api.DatabaseActionRequest{Database: "orders"})
-		simcluster.Must(sc, api.ExportDatabase, api.ExportDatabaseRequest{DatabaseActionRequest: orders})
-		simcluster.Must(sc, api.PutBackupSchedule, api.PutBackupScheduleRequest{
+		reportInventory(t, joinCluster(sim, "prod", true))
+		createDatabase(sim, "orders")
+		simfleet.Must(sim, api.BackupDatabase, api.DatabaseActionRequest{Database: "orders"})
+		simfleet.Must(sim, api.ExportDatabase, api.ExportDatabaseRequest{DatabaseActionRequest: orders})
+		simfleet.Must(sim, api.PutBackupSchedule, api.PutBackupScheduleRequest{
 			Name: "server", Server: true, Passphrase: "hunter2-in-secret",
 			BackupPolicy: api.BackupPolicy{Cron: "@yearly"},
 		})
-		sc.SetSecret("db", "hunter2-in-secret", "web-1")
+		sim.SetSecret("db", "hunter2-in-secret", "web-1")
 		waitForAgents()
-		sc.DeployDefinition("shop", api.AppDefinition{Compose: strings.Replace(shopCompose, "-env", "-diff", 1)})
+		sim.DeployDefinition("shop", api.AppDefinition{Compose: strings.Replace(shopCompose, "-env", "-diff", 1)})
 		waitForAgents()
 
-		for path, page := range signIn(sc, sc.Token).crawl() {
+		for path, page := range signIn(sim, sim.Token).crawl() {
 			if strings.Contains(page.body, "hunter2-in-secret") {
 				t.Errorf("%s shows a secret value", path)
 			}
@@ -62,11 +62,11 @@ func TestPagesRespectScopes(t *testing.T) {
 			}
 		}
 
-		if denied := simcluster.Must(sc, api.ListAudit, api.ListAuditRequest{Denied: true}).Items; len(denied) > 0 {
+		if denied := simfleet.Must(sim, api.ListAudit, api.ListAuditRequest{Denied: true}).Items; len(denied) > 0 {
 			t.Errorf("viewing the pages was audited as %+v, want no denied requests", denied)
 		}
 
-		reader := signInWithScope(sc, "reader", api.ScopeRead)
+		reader := signInWithScope(sim, "reader", api.ScopeRead)
 		for path, page := range reader.crawl() {
 			if strings.Contains(page.body, "hunter2") || len(page.attributes("data-dialog", "")) > 0 {
 				t.Errorf("%s shows a confidential value or an action to a read token", path)
@@ -79,7 +79,7 @@ func TestPagesRespectScopes(t *testing.T) {
 			reader.get(path).expect(http.StatusForbidden, "scope")
 		}
 
-		limited := signInWithScope(sc, "limited", api.ScopeDeploy, "shop")
+		limited := signInWithScope(sim, "limited", api.ScopeDeploy, "shop")
 		for path, page := range limited.crawl() {
 			if strings.Contains(page.body, "payroll") {
 				t.Errorf("%s shows another app to a limited token", path)
@@ -91,8 +91,8 @@ func TestPagesRespectScopes(t *testing.T) {
 
 func TestEveryRouteIsDeniedAfterSignOut(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		u := signIn(sc, sc.Token)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		u := signIn(sim, sim.Token)
 		u.get("/api/v1/nodes").expect(http.StatusUnauthorized, "operator_token_missing")
 
 		time.AfterFunc(25*time.Second, func() { u.post("/sign-out", nil) })
@@ -120,13 +120,13 @@ func TestEveryRouteIsDeniedAfterSignOut(t *testing.T) {
 
 func TestSignInRedirectsOnlyToLocalPaths(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		u := signIn(sc, sc.Token)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		u := signIn(sim, sim.Token)
 		for next, want := range map[string]string{
 			"/nodes?q=a": "/nodes?q=a", "//evil.test": "/", `/\evil.test`: "/", "/\t/evil.test": "/",
 			"http://evil.test": "/", `/a/../\evil.test`: "/",
 		} {
-			got := u.post("/sign-in", url.Values{"token": {sc.Token}, "next": {next}}).Request.URL
+			got := u.post("/sign-in", url.Values{"token": {sim.Token}, "next": {next}}).Request.URL
 			if got.String() != origin+want {
 				t.Errorf("sign-in with next=%q led to %s, want %s", next, got, origin+want)
 			}
@@ -136,8 +136,8 @@ func TestSignInRedirectsOnlyToLocalPaths(t *testing.T) {
 
 func TestFiltersAcceptUnknownNames(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		u := signIn(sc, sc.Token)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		u := signIn(sim, sim.Token)
 		u.get("/nodes?label=site").expect(api.Invalid.Status(), "(example: site=berlin) Clear the filters")
 		for _, page := range []string{
 			"/nodes", "/builds", "/images", "/routes", "/mesh/tunnels", "/volumes", "/backups", "/backups/schedules",

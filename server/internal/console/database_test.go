@@ -9,13 +9,13 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 var orders = api.DatabaseActionRequest{Database: "orders"}
 
-func createDatabase(sc *simcluster.Cluster, name string) {
-	simcluster.Must(sc, api.CreateDatabase, api.CreateDatabaseRequest{Name: name, Node: "web-1"})
+func createDatabase(sim *simfleet.Fleet, name string) {
+	simfleet.Must(sim, api.CreateDatabase, api.CreateDatabaseRequest{Name: name, Node: "web-1"})
 	waitForAgents()
 }
 
@@ -78,7 +78,7 @@ func (a *actionTester) testDatabases() {
 	a.do(db+"/backups", "schedule/create", "name=nightly", "zone=Asia/Tokyo", "keep=3", "local=true")
 	a.do(db+"/backups", "schedule/edit", "cron=0 4 * * *")
 	want := api.BackupPolicy{Cron: "0 4 * * *", TimeZone: "Asia/Tokyo", Keep: 3, Verify: true, LocalOnly: true}
-	got := simcluster.Must(a.sc, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]
+	got := simfleet.Must(a.sim, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]
 	if got.BackupPolicy != want {
 		a.t.Errorf("policy after editing = %+v, want %+v", got.BackupPolicy, want)
 	}
@@ -117,7 +117,7 @@ func (a *actionTester) testVolumeBackups() {
 
 	a.do(volume, "schedule/create", "name=notes", "live=true")
 	a.do(volume, "schedule/edit", "keep=2")
-	got := simcluster.Must(a.sc, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]
+	got := simfleet.Must(a.sim, api.ListBackupSchedules, api.ListBackupsRequest{}).Items[0]
 	if got.Subject.String() != "volume notes/data" || !got.Live || got.Keep != 2 {
 		a.t.Errorf("schedule after editing = %+v, want a live one of notes/data that retains 2", got)
 	}
@@ -139,9 +139,9 @@ func (a *actionTester) testServerBackups() {
 
 func TestDatabaseActionsDependOnScopeAndState(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1")
-		createDatabase(sc, "orders")
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1")
+		createDatabase(sim, "orders")
 		expectActions := func(u user, want string) {
 			t.Helper()
 			var got []string
@@ -153,17 +153,17 @@ func TestDatabaseActionsDependOnScopeAndState(t *testing.T) {
 				t.Errorf("actions = %v, want %s", got, want)
 			}
 		}
-		admin := signIn(sc, sc.Token)
-		expectActions(signInWithScope(sc, "operator", api.ScopeOperate), "stop backup")
-		expectActions(signInWithScope(sc, "deployer", api.ScopeDeploy), "stop backup limits rotate-password")
+		admin := signIn(sim, sim.Token)
+		expectActions(signInWithScope(sim, "operator", api.ScopeOperate), "stop backup")
+		expectActions(signInWithScope(sim, "deployer", api.ScopeDeploy), "stop backup limits rotate-password")
 		expectActions(admin, "stop remove backup limits import-file import-url export rotate-password access")
 
-		simcluster.Must(sc, api.UpdateDatabase,
+		simfleet.Must(sim, api.UpdateDatabase,
 			api.UpdateDatabaseRequest{DatabaseActionRequest: orders, AllowedApps: []string{"shop"}})
-		sc.DeployDefinition("shop", api.AppDefinition{
+		sim.DeployDefinition("shop", api.AppDefinition{
 			Compose: `services: {web: {image: web, x-beckon: {databases: [orders]}}}`,
 		})
-		simcluster.Must(sc, api.StopDatabase, orders)
+		simfleet.Must(sim, api.StopDatabase, orders)
 		waitForAgents()
 		expectActions(admin, "start limits access")
 		admin.get("/databases/orders").expect(http.StatusOK, "Linked shop The database cannot be removed")
@@ -175,26 +175,26 @@ func TestDatabaseActionsDependOnScopeAndState(t *testing.T) {
 
 func TestLostDatabaseOffersRecovery(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		agents := startNodes(sc, "web-1")
-		createDatabase(sc, "orders")
-		createDatabase(sc, "unprotected")
-		simcluster.Must(sc, api.PutBackupSchedule, api.PutBackupScheduleRequest{
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		agents := startNodes(sim, "web-1")
+		createDatabase(sim, "orders")
+		createDatabase(sim, "unprotected")
+		simfleet.Must(sim, api.PutBackupSchedule, api.PutBackupScheduleRequest{
 			Name: "often", Database: "orders", BackupPolicy: api.BackupPolicy{Cron: "@every 10m"},
 		})
-		simcluster.Must(sc, api.BackupDatabase, orders)
+		simfleet.Must(sim, api.BackupDatabase, orders)
 		waitForAgents()
 		agents[0].Stop()
 		time.Sleep(30 * time.Minute)
-		simcluster.Must(sc, api.BackupDatabase, orders)
+		simfleet.Must(sim, api.BackupDatabase, orders)
 
-		admin := signIn(sc, sc.Token)
+		admin := signIn(sim, sim.Token)
 		admin.get("/databases/orders").expect(http.StatusOK, "orders Running (stale)").
 			expect(http.StatusOK, "Waiting on:")
 		admin.get("/backups/schedules").expect(http.StatusOK, "Overdue")
 		admin.get("/nodes/web-1").expect(http.StatusOK, "Databases Unavailable The node has no current health report")
 
-		simcluster.Must(sc, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
+		simfleet.Must(sim, api.RevokeNode, api.RevokeNodeRequest{Node: "web-1"})
 		waitForAgents()
 		admin.get("/").expect(http.StatusOK, "Database orders: lost")
 		admin.get("/databases/orders").expect(http.StatusOK, "Restore into a new database")
@@ -204,9 +204,9 @@ func TestLostDatabaseOffersRecovery(t *testing.T) {
 
 func TestUploadsRequireAdminAndSameOrigin(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		admin, deployer := signIn(sc, sc.Token), signInWithScope(sc, "deployer", api.ScopeDeploy)
-		id := simcluster.Must(sc, api.CreateTransfer, api.CreateTransferRequest{}).ID
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		admin, deployer := signIn(sim, sim.Token), signInWithScope(sim, "deployer", api.ScopeDeploy)
+		id := simfleet.Must(sim, api.CreateTransfer, api.CreateTransferRequest{}).ID
 		for method, path := range map[string]string{
 			http.MethodPost: "/transfers", http.MethodPut: "/transfers/" + id + "/content?complete=true",
 		} {

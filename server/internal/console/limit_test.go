@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 func TestFormSizeLimits(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		admin, reader := signIn(sc, sc.Token), signInWithScope(sc, "reader", api.ScopeRead)
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		admin, reader := signIn(sim, sim.Token), signInWithScope(sim, "reader", api.ScopeRead)
 		invalid := api.Invalid.Status()
 		large := url.Values{"app": {"shop"}, "compose": {strings.Repeat("x", 20<<10)}, "curl": {""}}
 		admin.post("/actions/app/deploy", large).expect(http.StatusOK, "curl -X")
@@ -31,9 +31,9 @@ func TestFormSizeLimits(t *testing.T) {
 
 func TestStalledBodyTimesOut(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
 		for _, route := range []string{"GET /static/x/logo.svg", "GET /missing", "POST /sign-in", "POST /actions/x"} {
-			conn, err := sc.DialOperatorAPI(t.Context(), "tcp", "server:80")
+			conn, err := sim.DialOperatorAPI(t.Context(), "tcp", "server:80")
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/beckon-fleet/beckon/api"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 	"github.com/beckon-fleet/beckon/server/internal/console"
 )
@@ -31,11 +31,11 @@ func TestPagePermissions(t *testing.T) {
 		`^/(\{\$\}$|apps|deploy|rollouts|builds|images|routes|volumes|commands|batches/|events)`)
 	patterns := append(console.PagePatterns(), "/apps/{app}/logs/download", "/builds/{id}/download",
 		"/audit/download", "/transfers/{id}", "/transfers/{id}/content")
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1")
-		sc.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1")
+		sim.DeployDefinition("shop", api.AppDefinition{Compose: shopCompose})
 		check := func(name string, rank int, apps ...string) {
-			u := signInWithScope(sc, name, scopes[rank], apps...)
+			u := signInWithScope(sim, name, scopes[rank], apps...)
 			for _, pattern := range patterns {
 				want := apps == nil || forLimitedTokens.MatchString(pattern)
 				for _, higher := range scopes[rank+1:] {
@@ -59,16 +59,16 @@ func TestPagePermissions(t *testing.T) {
 // Some requests need a higher scope than their endpoint does.
 func TestAdminActionsAreHiddenFromDeployTokens(t *testing.T) {
 	t.Parallel()
-	simcluster.Run(t, func(t *testing.T, sc *simcluster.Cluster) {
-		startNodes(sc, "web-1")
+	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {
+		startNodes(sim, "web-1")
 		for _, image := range []string{"web:1", "web:2"} {
-			sc.Deploy("shop", image)
-			sc.DeployDefinition("monitor", api.AppDefinition{
+			sim.Deploy("shop", image)
+			sim.DeployDefinition("monitor", api.AppDefinition{
 				Compose: `services: {web: {image: "` + image + `", privileged: true}}`,
 			})
 			waitForAgents()
 		}
-		admin, deployer := signIn(sc, sc.Token), signInWithScope(sc, "deployer", api.ScopeDeploy)
+		admin, deployer := signIn(sim, sim.Token), signInWithScope(sim, "deployer", api.ScopeDeploy)
 		for _, test := range []struct {
 			page, target string
 			want         bool

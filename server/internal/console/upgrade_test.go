@@ -14,7 +14,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakeupgrade"
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
 const uploadURL = "/actions/release/upload"
@@ -27,14 +27,14 @@ func (u user) uploadBinary(query string, binary []byte, headers ...string) respo
 }
 
 // startUpgradableNode starts an agent of version 1.0.0 that has the label site=edge.
-func startUpgradableNode(sc *simcluster.Cluster, name string) (*fakeupgrade.Node, *simcluster.Agent) {
-	cfg, _ := sc.JoinWithToken(api.CreateJoinTokenRequest{
+func startUpgradableNode(sim *simfleet.Fleet, name string) (*fakeupgrade.Node, *simfleet.Agent) {
+	cfg, _ := sim.JoinWithToken(api.CreateJoinTokenRequest{
 		Name: name, Labels: api.Labels{"site": "edge"}, AutoApprove: true, AllowMachineReuse: true,
 	}, agent.Config{})
 	node, wrap := new(fakeupgrade.Node), cfg.WrapTransport
 	cfg.Version = "1.0.0"
 	cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper { return node.Wrap(wrap(next)) }
-	running := sc.StartAgent(cfg)
+	running := sim.StartAgent(cfg)
 	time.Sleep(5 * time.Second)
 	return node, running
 }
@@ -70,8 +70,8 @@ func (a *actionTester) testReleases() {
 
 func (a *actionTester) testUpgrades() {
 	const ok, start = http.StatusOK, "/actions/upgrade/start"
-	edge1, agent1 := startUpgradableNode(a.sc, "edge-1")
-	edge2, agent2 := startUpgradableNode(a.sc, "edge-2")
+	edge1, agent1 := startUpgradableNode(a.sim, "edge-1")
+	edge2, agent2 := startUpgradableNode(a.sim, "edge-2")
 
 	a.expectText("/nodes/web-1", "Cannot be upgraded remotely")
 	a.expectText("/nodes?q=web-1", "No remote upgrades")
@@ -99,7 +99,7 @@ func (a *actionTester) testUpgrades() {
 			a.t.Errorf("%s links to %v, want %s and no unnamed app", page, links, rollout)
 		}
 	}
-	deployer := signInWithScope(a.sc, "deployer", api.ScopeDeploy)
+	deployer := signInWithScope(a.sim, "deployer", api.ScopeDeploy)
 	got := deployer.get(rollout).attributes("data-dialog", "")
 	if len(got) != 1 || !strings.HasPrefix(got[0], "/actions/rollout/cancel") {
 		a.t.Errorf("actions for a deploy token = %v, want only cancel", got)

@@ -17,35 +17,35 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/fakebuilder"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedb"
 	"github.com/beckon-fleet/beckon/e2e/harness/fakedocker"
-	"github.com/beckon-fleet/beckon/e2e/harness/simcluster"
+	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 	"golang.org/x/net/html"
 )
 
 const origin = "http://server"
 
 // startNodes starts agents that have the label site=a.
-func startNodes(sc *simcluster.Cluster, names ...string) []*simcluster.Agent {
-	return startBuilders(sc, new(fakebuilder.Builder), names...)
+func startNodes(sim *simfleet.Fleet, names ...string) []*simfleet.Agent {
+	return startBuilders(sim, new(fakebuilder.Builder), names...)
 }
 
 // startBuilders is like startNodes, and passes the agents' build commands to builder.
-func startBuilders(sc *simcluster.Cluster, builder *fakebuilder.Builder, names ...string) (agents []*simcluster.Agent) {
+func startBuilders(sim *simfleet.Fleet, builder *fakebuilder.Builder, names ...string) (agents []*simfleet.Agent) {
 	for _, name := range names {
-		cfg, _ := sc.JoinWithToken(api.CreateJoinTokenRequest{
+		cfg, _ := sim.JoinWithToken(api.CreateJoinTokenRequest{
 			Name: name, Labels: api.Labels{"site": "a"}, AutoApprove: true, AllowMachineReuse: true,
 		}, agent.Config{})
-		engine := fakedocker.Start(sc.T)
+		engine := fakedocker.Start(sim.T)
 		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			if network == "unix" {
 				return engine.Dial(ctx)
 			}
-			return sc.DialFromAgent(ctx, network, address)
+			return sim.DialFromAgent(ctx, network, address)
 		}
 		wrap, databases := cfg.WrapTransport, fakedb.New(cfg.StateDir)
 		cfg.WrapTransport = func(next http.RoundTripper) http.RoundTripper {
-			return databases.Wrap(sc.T, engine, builder.Wrap(wrap(next)))
+			return databases.Wrap(sim.T, engine, builder.Wrap(wrap(next)))
 		}
-		agents = append(agents, sc.StartAgent(cfg))
+		agents = append(agents, sim.StartAgent(cfg))
 	}
 	time.Sleep(5 * time.Second)
 	return agents
@@ -57,18 +57,18 @@ type user struct {
 	client *http.Client
 }
 
-func signIn(sc *simcluster.Cluster, token string) user {
-	sc.T.Helper()
+func signIn(sim *simfleet.Fleet, token string) user {
+	sim.T.Helper()
 	jar, _ := cookiejar.New(nil)
-	transport := &http.Transport{DialContext: sc.DialOperatorAPI, DisableKeepAlives: true}
-	u := user{sc.T, &http.Client{Jar: jar, Transport: transport}}
+	transport := &http.Transport{DialContext: sim.DialOperatorAPI, DisableKeepAlives: true}
+	u := user{sim.T, &http.Client{Jar: jar, Transport: transport}}
 	u.post("/sign-in", url.Values{"token": {token}}).expect(http.StatusOK, "")
 	return u
 }
 
-func signInWithScope(sc *simcluster.Cluster, name string, scope api.Scope, apps ...string) user {
+func signInWithScope(sim *simfleet.Fleet, name string, scope api.Scope, apps ...string) user {
 	req := api.CreateOperatorTokenRequest{Name: name, Scope: scope, Apps: apps}
-	return signIn(sc, simcluster.Must(sc, api.CreateOperatorToken, req).Token)
+	return signIn(sim, simfleet.Must(sim, api.CreateOperatorToken, req).Token)
 }
 
 func (u user) get(path string) response { return u.send(http.MethodGet, path, nil) }

@@ -1,7 +1,6 @@
-// Package simcluster runs a test fleet, with the real server and agents, in one
-// process, on an in-memory network inside a testing/synctest bubble. Despite its
-// name, it is unrelated to Kubernetes clusters.
-package simcluster
+// Package simfleet runs a test fleet, with the real server and agents, in one
+// process, on an in-memory network inside a testing/synctest bubble.
+package simfleet
 
 import (
 	"cmp"
@@ -31,9 +30,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/sqlitetest"
 )
 
-// Cluster is a simulated server that agents can join. Changes to the server's
-// settings take effect at the next [Cluster.StartServer].
-type Cluster struct {
+// Fleet is a simulated server that agents can join. Changes to the server's
+// settings take effect at the next [Fleet.StartServer].
+type Fleet struct {
 	T           *testing.T
 	DataDir     string
 	Protocol    api.ProtocolRange
@@ -54,74 +53,74 @@ type Cluster struct {
 	Token     string
 }
 
-// New returns a cluster whose server is not started. It must be called inside a
+// New returns a fleet whose server is not started. It must be called inside a
 // synctest bubble.
-func New(t *testing.T) *Cluster {
-	sc := &Cluster{
+func New(t *testing.T) *Fleet {
+	f := &Fleet{
 		T:        t,
 		DataDir:  filepath.Join(t.TempDir(), "server"),
 		Log:      slog.New(slog.DiscardHandler),
 		Contract: contract.New(t),
 	}
-	t.Cleanup(func() { sc.StopServer() })
-	return sc
+	t.Cleanup(func() { f.StopServer() })
+	return f
 }
 
 // Run runs test in a new synctest bubble with a started server.
-func Run(t *testing.T, test func(*testing.T, *Cluster)) {
+func Run(t *testing.T, test func(*testing.T, *Fleet)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		sc := New(t)
-		sc.StartServer()
-		test(t, sc)
+		f := New(t)
+		f.StartServer()
+		test(t, f)
 	})
 }
 
 // StartServer starts the server on DataDir.
-func (sc *Cluster) StartServer() {
-	sc.T.Helper()
-	if _, err := os.Stat(sc.DataDir); errors.Is(err, fs.ErrNotExist) {
-		sqlitetest.CreateDataDir(sc.T, sc.DataDir)
+func (f *Fleet) StartServer() {
+	f.T.Helper()
+	if _, err := os.Stat(f.DataDir); errors.Is(err, fs.ErrNotExist) {
+		sqlitetest.CreateDataDir(f.T, f.DataDir)
 	}
-	s, err := server.New(sc.T.Context(), server.Config{
+	s, err := server.New(f.T.Context(), server.Config{
 		NoResolveImages: true,
-		DataDir:         sc.DataDir, AgentURL: "https://server", Protocol: sc.Protocol, Log: sc.Log,
-		Clock: sc.Now, Intervals: sc.Intervals, NotifyTransport: sc.Notify,
+		DataDir:         f.DataDir, AgentURL: "https://server", Protocol: f.Protocol, Log: f.Log,
+		Clock: f.Now, Intervals: f.Intervals, NotifyTransport: f.Notify,
 	})
 	if err != nil {
-		sc.T.Fatal(err)
+		f.T.Fatal(err)
 	}
-	if token, err := s.FirstToken(sc.T.Context()); err != nil {
-		sc.T.Fatal(err)
+	if token, err := s.FirstToken(f.T.Context()); err != nil {
+		f.T.Fatal(err)
 	} else if token != "" {
-		sc.Token = token
+		f.Token = token
 	}
 	agents, operators := memnet.New(), memnet.New()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- s.Run(ctx, server.Listeners{Agents: agents, Operators: operators}) }()
-	sc.mu.Lock()
-	defer sc.mu.Unlock()
-	sc.Server, sc.agents, sc.operators = s, agents, operators
-	sc.stop = func() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.Server, f.agents, f.operators = s, agents, operators
+	f.stop = func() {
 		cancel()
 		if err := <-done; err != nil && !errors.Is(err, net.ErrClosed) {
-			sc.T.Errorf("Server.Run() = %v", err)
+			f.T.Errorf("Server.Run() = %v", err)
 		}
 	}
 }
 
 // Now returns the simulated wall-clock time, including ClockOffset.
-func (sc *Cluster) Now() time.Time {
-	return time.Now().Add(time.Duration(sc.ClockOffset.Load()))
+func (f *Fleet) Now() time.Time {
+	return time.Now().Add(time.Duration(f.ClockOffset.Load()))
 }
 
 // StopServer shuts the server down. Dials fail until it is started again.
-func (sc *Cluster) StopServer() {
-	sc.mu.Lock()
-	stop := sc.stop
-	sc.stop = nil
-	sc.mu.Unlock()
+func (f *Fleet) StopServer() {
+	f.mu.Lock()
+	stop := f.stop
+	f.stop = nil
+	f.mu.Unlock()
 	if stop != nil {
 		stop()
 	}
@@ -130,50 +129,50 @@ func (sc *Cluster) StopServer() {
 // DialFromAgent is an agent's dialer. It connects Unix sockets to the fake
 // Docker daemon, container addresses to its containers, and everything else to
 // the server's agent listener.
-func (sc *Cluster) DialFromAgent(ctx context.Context, network, address string) (net.Conn, error) {
+func (f *Fleet) DialFromAgent(ctx context.Context, network, address string) (net.Conn, error) {
 	if network == "unix" {
-		return sc.Docker.Dial(ctx)
+		return f.Docker.Dial(ctx)
 	}
 	if fakedocker.IsContainerAddress(address) {
-		return sc.Docker.DialContainer(address)
+		return f.Docker.DialContainer(address)
 	}
-	sc.mu.Lock()
-	n := sc.agents
-	sc.mu.Unlock()
+	f.mu.Lock()
+	n := f.agents
+	f.mu.Unlock()
 	return n.Dial(ctx, network, address)
 }
 
 // Call sends an operator API request on a new connection.
-func Call[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) (Res, error) {
-	tr := &http.Transport{DialContext: sc.DialOperatorAPI}
+func Call[Req, Res any](f *Fleet, e api.Endpoint[Req, Res], req Req) (Res, error) {
+	tr := &http.Transport{DialContext: f.DialOperatorAPI}
 	defer tr.CloseIdleConnections()
-	header := http.Header{"Authorization": {"Bearer " + sc.Token}}
-	return client.Call(sc.T.Context(), client.New("http://server", sc.Contract.Wrap(tr), header), e, req)
+	header := http.Header{"Authorization": {"Bearer " + f.Token}}
+	return client.Call(f.T.Context(), client.New("http://server", f.Contract.Wrap(tr), header), e, req)
 }
 
 // Must is like [Call] but fails the test on error.
-func Must[Req, Res any](sc *Cluster, e api.Endpoint[Req, Res], req Req) Res {
-	sc.T.Helper()
-	res, err := Call(sc, e, req)
+func Must[Req, Res any](f *Fleet, e api.Endpoint[Req, Res], req Req) Res {
+	f.T.Helper()
+	res, err := Call(f, e, req)
 	if err != nil {
-		sc.T.Fatalf("%s %s: %v", e.Method, e.Path, err)
+		f.T.Fatalf("%s %s: %v", e.Method, e.Path, err)
 	}
 	return res
 }
 
 // Node returns the node with the given name or ID.
-func (sc *Cluster) Node(name string) api.Node {
-	sc.T.Helper()
-	return Must(sc, api.GetNode, api.NodeRequest{Node: name})
+func (f *Fleet) Node(name string) api.Node {
+	f.T.Helper()
+	return Must(f, api.GetNode, api.NodeRequest{Node: name})
 }
 
 // Events returns the kinds of all events about subject, or about any subject if it
 // is empty.
-func (sc *Cluster) Events(subject string) (kinds []string) {
-	sc.T.Helper()
+func (f *Fleet) Events(subject string) (kinds []string) {
+	f.T.Helper()
 	req := api.ListEventsRequest{PageRequest: api.PageRequest{Limit: api.MaxPage}, Subject: subject}
 	for {
-		page := Must(sc, api.ListEvents, req)
+		page := Must(f, api.ListEvents, req)
 		for _, e := range page.Items {
 			kinds = append(kinds, e.Kind)
 		}
@@ -183,34 +182,34 @@ func (sc *Cluster) Events(subject string) (kinds []string) {
 	}
 }
 
-// Agent is an agent started by [Cluster.StartAgent].
+// Agent is an agent started by [Fleet.StartAgent].
 type Agent struct {
 	Stop func() error  // stops the agent and returns the result of Run
 	Done chan struct{} // closed when Run returns
 }
 
 // Join joins and approves a node. It returns a copy of cfg that is ready to
-// pass to [Cluster.StartAgent].
-func (sc *Cluster) Join(name string, cfg agent.Config) (agent.Config, agent.JoinResult) {
-	sc.T.Helper()
-	return sc.JoinWithToken(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true, AutoApprove: true}, cfg)
+// pass to [Fleet.StartAgent].
+func (f *Fleet) Join(name string, cfg agent.Config) (agent.Config, agent.JoinResult) {
+	f.T.Helper()
+	return f.JoinWithToken(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true, AutoApprove: true}, cfg)
 }
 
-// JoinWithToken is like [Cluster.Join] but creates the join token from req.
-func (sc *Cluster) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Config) (agent.Config, agent.JoinResult) {
-	sc.T.Helper()
-	token := Must(sc, api.CreateJoinToken, req)
+// JoinWithToken is like [Fleet.Join] but creates the join token from req.
+func (f *Fleet) JoinWithToken(req api.CreateJoinTokenRequest, cfg agent.Config) (agent.Config, agent.JoinResult) {
+	f.T.Helper()
+	token := Must(f, api.CreateJoinToken, req)
 	if cfg.StateDir == "" {
-		cfg.StateDir = filepath.Join(sc.T.TempDir(), "agent")
+		cfg.StateDir = filepath.Join(f.T.TempDir(), "agent")
 	}
-	cfg.Dial, cfg.WrapTransport, cfg.Log = sc.DialFromAgent, sc.Contract.Wrap, sc.Log
-	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(fmt.Sprint("node-", sc.joins.Add(1))))
+	cfg.Dial, cfg.WrapTransport, cfg.Log = f.DialFromAgent, f.Contract.Wrap, f.Log
+	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(fmt.Sprint("node-", f.joins.Add(1))))
 	cfg.DisableLocalAPI = true // blocking on a real socket would stop the fake clock
-	joined, err := agent.Join(sc.T.Context(), cfg, agent.JoinOptions{
+	joined, err := agent.Join(f.T.Context(), cfg, agent.JoinOptions{
 		URL: token.URL, Token: token.Token, Pin: token.CASHA256,
 	})
 	if err != nil {
-		sc.T.Fatalf("join %s: %v", req.Name, err)
+		f.T.Fatalf("join %s: %v", req.Name, err)
 	}
 	return cfg, joined
 }
@@ -225,12 +224,12 @@ func JitterSeed(name string) uint64 {
 
 // StartAgent runs the agent of a joined node until it is stopped or the test
 // ends.
-func (sc *Cluster) StartAgent(cfg agent.Config) *Agent {
-	sc.T.Helper()
-	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(sc.T.Name()))
+func (f *Fleet) StartAgent(cfg agent.Config) *Agent {
+	f.T.Helper()
+	cfg.JitterSeed = cmp.Or(cfg.JitterSeed, JitterSeed(f.T.Name()))
 	a, err := agent.New(cfg)
 	if err != nil {
-		sc.T.Fatal(err)
+		f.T.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	running := &Agent{Done: make(chan struct{})}
@@ -244,14 +243,14 @@ func (sc *Cluster) StartAgent(cfg agent.Config) *Agent {
 		<-running.Done
 		return result
 	}
-	sc.T.Cleanup(func() { running.Stop() })
+	f.T.Cleanup(func() { running.Stop() })
 	return running
 }
 
 // DialOperatorAPI connects to the server's operator listener.
-func (sc *Cluster) DialOperatorAPI(ctx context.Context, network, address string) (net.Conn, error) {
-	sc.mu.Lock()
-	n := sc.operators
-	sc.mu.Unlock()
+func (f *Fleet) DialOperatorAPI(ctx context.Context, network, address string) (net.Conn, error) {
+	f.mu.Lock()
+	n := f.operators
+	f.mu.Unlock()
 	return n.Dial(ctx, network, address)
 }

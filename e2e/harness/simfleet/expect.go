@@ -1,4 +1,4 @@
-package simcluster
+package simfleet
 
 import (
 	"strings"
@@ -9,44 +9,44 @@ import (
 
 // ExpectAck sends a command and verifies that the node acks it within timeout
 // and finishes it a second later. The when argument labels failure messages.
-func (sc *Cluster) ExpectAck(node, when string, timeout time.Duration) {
-	sc.T.Helper()
+func (f *Fleet) ExpectAck(node, when string, timeout time.Duration) {
+	f.T.Helper()
 	sent := time.Now()
-	c := sc.SendCommand(node)
+	c := f.SendCommand(node)
 	time.Sleep(timeout)
-	c.CommandStatus = sc.Command(c.ID)
+	c.CommandStatus = f.Command(c.ID)
 	if c.AckedAt == nil || c.AckedAt.Sub(sent) > timeout {
-		sc.T.Errorf("%s: command sent at %v is %s, acked at %v; want an ack within %v",
+		f.T.Errorf("%s: command sent at %v is %s, acked at %v; want an ack within %v",
 			when, sent, c.State, c.AckedAt, timeout)
 	}
 	time.Sleep(time.Second)
-	if state := sc.Command(c.ID).State; !state.Terminal() {
-		sc.T.Errorf("%s: command state = %s, want a terminal state", when, state)
+	if state := f.Command(c.ID).State; !state.Terminal() {
+		f.T.Errorf("%s: command state = %s, want a terminal state", when, state)
 	}
 }
 
 // ExpectLifecycleEvents verifies that a finished command passed through each
 // state exactly once.
-func (sc *Cluster) ExpectLifecycleEvents(id string) {
-	sc.T.Helper()
-	want := "command_queued command_delivered command_acked command_" + string(sc.Command(id).State)
-	if got := strings.Join(sc.Events(id), " "); got != want {
-		sc.T.Errorf("events of command %s = %s, want %s", id, got, want)
+func (f *Fleet) ExpectLifecycleEvents(id string) {
+	f.T.Helper()
+	want := "command_queued command_delivered command_acked command_" + string(f.Command(id).State)
+	if got := strings.Join(f.Events(id), " "); got != want {
+		f.T.Errorf("events of command %s = %s, want %s", id, got, want)
 	}
 }
 
 // ExpectTransport verifies how the agent is notified of new work, and that its
 // reason for falling back to that transport contains reason. If reason is
 // empty, the node must report none.
-func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.TransportStatus {
-	sc.T.Helper()
-	n := sc.Node(node)
+func (f *Fleet) ExpectTransport(node, when, transport, reason string) api.TransportStatus {
+	f.T.Helper()
+	n := f.Node(node)
 	if n.TransportStatus == nil {
-		sc.T.Fatalf("%s: agent has not reported how it is notified of new work", when)
+		f.T.Fatalf("%s: agent has not reported how it is notified of new work", when)
 	}
 	if n.TransportStatus.Transport != transport || !strings.Contains(n.TransportStatus.Reason, reason) ||
 		reason == "" && n.TransportStatus.Reason != "" || n.TransportStatus.Since == nil {
-		sc.T.Errorf("%s: transport = %s (since %v, reason %q), want %s (reason %q)",
+		f.T.Errorf("%s: transport = %s (since %v, reason %q), want %s (reason %q)",
 			when, n.TransportStatus.Transport, n.TransportStatus.Since, n.TransportStatus.Reason, transport, reason)
 	}
 	return *n.TransportStatus
@@ -54,13 +54,13 @@ func (sc *Cluster) ExpectTransport(node, when, transport, reason string) api.Tra
 
 // ExpectConfigApplied verifies that the node has confirmed its current
 // configuration.
-func (sc *Cluster) ExpectConfigApplied(node string) {
-	sc.T.Helper()
-	conditions := sc.Node(node).Conditions
+func (f *Fleet) ExpectConfigApplied(node string) {
+	f.T.Helper()
+	conditions := f.Node(node).Conditions
 	for _, c := range conditions {
 		if c.Type == api.ConditionConfig && c.Reason == "Applied" {
 			return
 		}
 	}
-	sc.T.Errorf("conditions = %+v, want %s with reason Applied", conditions, api.ConditionConfig)
+	f.T.Errorf("conditions = %+v, want %s with reason Applied", conditions, api.ConditionConfig)
 }
