@@ -122,7 +122,7 @@ func TestAgentSessionCanTakeOverFrom(t *testing.T) {
 	}
 }
 
-func TestWait(t *testing.T) {
+func TestWaitParsesAndFormatsPreferHeader(t *testing.T) {
 	for text, want := range map[string]api.Wait{
 		"wait=30":               30,
 		"wait=0":                0,
@@ -252,7 +252,7 @@ func TestNeverRan(t *testing.T) {
 	}
 }
 
-func TestKinds(t *testing.T) {
+func TestCommandKindsAreWellFormedAndCheckPayloads(t *testing.T) {
 	names := map[string]bool{}
 	for _, k := range api.Kinds {
 		known := k.RecoveryPolicy() == api.RecoveryRerun ||

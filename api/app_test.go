@@ -65,7 +65,7 @@ func TestSingleService(t *testing.T) {
 	}
 }
 
-func TestPublish(t *testing.T) {
+func TestPublishAddressValidation(t *testing.T) {
 	for text, want := range map[string]bool{
 		"0.0.0.0:80":      true,
 		"127.0.0.1:65535": true,
@@ -121,7 +121,7 @@ func TestPlacement(t *testing.T) {
 	}
 }
 
-func TestAppRequests(t *testing.T) {
+func TestAppRequestValidation(t *testing.T) {
 	for _, c := range []struct {
 		req        api.Payload
 		body, want string

@@ -34,11 +34,11 @@ type AuditEntry struct {
 	Count int64 `json:"count"`
 	// Hash of the previous entry. Empty for the first entry.
 	Previous string `json:"previous"`
-	// Hex SHA-256 of the fields seq through previous, in order, each formatted
-	// as text and followed by a NUL byte.
+	// Hex SHA-256 of the fields from `seq` to `previous`, in order, each
+	// formatted as text and followed by a NUL byte.
 	Hash string `json:"hash"`
-	// Envelope signature over the hash, with the tag beckon-audit:v1 and an
-	// empty node ID.
+	// The server's signature of the hash, computed as for a signed envelope with
+	// the tag beckon-audit:v1 and an empty node ID.
 	Signature []byte `json:"signature"`
 	// ID of the signing key.
 	Key string `json:"key"`

@@ -56,7 +56,8 @@ func validateVolume(v validator, app, key string) {
 // BackupResult is the output of a command that can take a backup. A command that
 // fails after taking the backup has this output too.
 type BackupResult struct {
-	// The requested, safety or final backup. Omitted if none was taken.
+	// The backup that was requested, or that was taken automatically before a
+	// restore or before a database was removed. Omitted if none was taken.
 	Backup   *LocalBackup `json:"backup,omitempty"`
 	Warnings []string     `json:"warnings,omitempty"`
 }
@@ -144,7 +145,7 @@ var VolumeBackup = Kind[VolumeBackupPayload, BackupResult]{
 type VolumeBackupPayload struct {
 	// App name.
 	App string `json:"app"`
-	// Key as in [VolumeStatus].
+	// Key that identifies the volume within the app. See [VolumeStatus].
 	Volume   string `json:"volume"`
 	BackupID string `json:"backup_id"`
 	// Do not stop the services that mount the volume.
@@ -186,10 +187,11 @@ var VolumeVerify = Kind[VolumeRestorePayload, EmptyResult]{
 type VolumeRestorePayload struct {
 	// App name.
 	App string `json:"app"`
-	// Key as in [VolumeStatus].
+	// Key that identifies the volume within the app. See [VolumeStatus].
 	Volume string       `json:"volume"`
 	Source BackupSource `json:"source"`
-	// Backup to take if the volume exists. If it fails, nothing is replaced.
+	// ID for a backup of the current contents, which is taken first if the volume
+	// exists. If that backup fails, nothing is replaced.
 	SafetyBackupID string `json:"safety_backup_id,omitempty"`
 }
 

@@ -9,7 +9,7 @@ import (
 // DefaultBackupKeep is the default for [BackupPolicy.Keep].
 const DefaultBackupKeep = 7
 
-// A BackupSchedule backs up one subject periodically.
+// A BackupSchedule periodically backs up one database, one volume or the server.
 type BackupSchedule struct {
 	Name    string  `json:"name"`
 	Subject Subject `json:"subject"`

@@ -125,9 +125,9 @@ type CancelBuildRequest struct {
 }
 
 // GetBuildLog returns up to 1000 lines of a build's log. To follow the log, repeat
-// the request with after set to next, and with "Prefer: wait=30", until complete is
-// true. This endpoint requires the deploy scope because a log can contain
-// build arguments.
+// the request with "Prefer: wait=30" and with `after` set to the previous response's
+// `next`, until `complete` is true. This endpoint requires the deploy scope because a
+// log can contain build arguments.
 var GetBuildLog = Endpoint[BuildLogRequest, BuildLog]{
 	Method: http.MethodGet, Path: "/api/v1/builds/{id}/log", Scope: ScopeDeploy, AllowAppLimitedTokens: true,
 	Errors: []Code{NotFound},
@@ -147,7 +147,7 @@ type BuildLogRequest struct {
 // BuildLog is a part of a build's log.
 type BuildLog struct {
 	Lines []BuildLogLine `json:"lines"`
-	// Value of after for the next request.
+	// Value of the `after` parameter for the next request.
 	Next int64 `json:"next"`
 	// Whether the build has ended and no lines follow.
 	Complete bool `json:"complete"`

@@ -43,7 +43,8 @@ type BuildPayload struct {
 
 // BuildInput is the confidential input of a build command.
 type BuildInput struct {
-	// Random text that prevents guessing values from the digest.
+	// Random salt, so that the secret values in this input cannot be guessed from
+	// `input_sha256`.
 	Salt     string        `json:"salt"`
 	Settings BuildSettings `json:"settings"`
 	// The service's variables that have a public prefix, such as VITE_. Only the

@@ -10,8 +10,8 @@ import (
 )
 
 // BuildSpec describes how to build a service's image. Exactly one of context and
-// git must be set. Nodes that only run the app never receive it. See PROTOCOL.md,
-// "Builds".
+// git must be set. Build settings are sent only to the nodes that build the image.
+// See PROTOCOL.md, "Builds".
 type BuildSpec struct {
 	// Source directory, uploaded with encrypt=true.
 	Context *Archive `json:"context,omitempty"`
@@ -33,7 +33,8 @@ type BuildSettings struct {
 	// Build arguments or, for static sites and buildpacks, environment variables
 	// of the build. They can appear in logs and in the image.
 	Args map[string]string `json:"args,omitempty"`
-	// Secrets for RUN --mount=type=secret. Each ID maps to a key of secret_files.
+	// Secrets for RUN --mount=type=secret. Maps each secret ID to a key of the app's
+	// secret_files.
 	Secrets map[string]string `json:"secrets,omitempty"`
 	// Labels to add to the image.
 	Labels map[string]string `json:"labels,omitempty"`
@@ -257,9 +258,9 @@ func (s AppSpec) ProducesImage(name string) bool {
 	return s.Services[name].Build != nil || s.Mirrors(name)
 }
 
-// ForNodes returns a copy of the spec as nodes receive it. images holds the built
-// or mirrored image of each service that has one. The copy has no build settings,
-// source or secret files that only builds use.
+// ForNodes returns a copy of the spec as nodes receive it. images maps service names
+// to their built or mirrored images. The copy omits the build settings, the source
+// repository, and any secret files that only builds use.
 func (s AppSpec) ForNodes(images map[string]string) AppSpec {
 	s = s.Clone()
 	s.Mirror, s.Source = false, nil

@@ -21,11 +21,12 @@ type Cluster struct {
 	AgentVersion string `json:"agent_version,omitempty"`
 	// As last reported by the agent. Omitted until its first heartbeat.
 	Kubernetes *KubernetesInfo `json:"kubernetes,omitempty"`
-	// Highest access tier that the Helm release allows (access.tier).
+	// Highest access tier that the Helm release allows (the Helm value access.tier).
+	// The tier determines which kinds of resources the agent may read.
 	MaxTier int `json:"max_tier"`
 	// What the agent should collect.
 	Scope InventoryScope `json:"scope"`
-	// Whether the agent has confirmed the configuration that contains the scope.
+	// Whether the agent has confirmed that it applied the current value of scope.
 	ScopeApplied bool `json:"scope_applied"`
 
 	Inventory InventorySummary `json:"inventory"`
@@ -49,15 +50,17 @@ type InventorySummary struct {
 	State InventoryState `json:"state"`
 	// Why the inventory is not current.
 	Reason string `json:"reason,omitempty"`
-	// Time at which the visible snapshot was committed.
+	// Time at which the server committed the snapshot (a full copy of the inventory)
+	// that the API currently serves.
 	SnapshotAt *time.Time `json:"snapshot_at,omitempty"`
-	// Time of the last snapshot or delta.
+	// Time of the last snapshot or delta (an incremental update).
 	UpdatedAt *time.Time `json:"updated_at,omitempty"`
 	// Number of deltas applied since the snapshot.
 	Deltas int64 `json:"deltas"`
 	// Number of resources, by kind. Kinds without resources are omitted.
 	Counts map[KubeKind]int `json:"counts"`
-	// Every collector, ordered by tier.
+	// Status of every collector, ordered by access tier. A collector gathers one
+	// group of resource kinds, such as workloads.
 	Collectors []CollectorStatus `json:"collectors"`
 }
 
@@ -98,9 +101,10 @@ type ClusterRequest struct {
 	Cluster string `path:"cluster" json:"-"`
 }
 
-// UpdateCluster changes the scope of a cluster's inventory. If the scope becomes
-// narrower, the server deletes the resources outside it before responding. It fails
-// with tier_too_low if the tier exceeds the one that the Helm release allows.
+// UpdateCluster changes the scope of a cluster's inventory, which is what the agent
+// collects. If the scope becomes narrower, the server deletes its records of the
+// resources outside the scope before responding. The request fails with tier_too_low
+// if the tier exceeds the one that the Helm release allows.
 var UpdateCluster = Endpoint[UpdateClusterRequest, Cluster]{
 	Method: http.MethodPatch, Path: "/api/v1/clusters/{cluster}", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, NodeInactive, TierTooLow},

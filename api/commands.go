@@ -77,10 +77,10 @@ type Command struct {
 }
 
 // Ack requests permission to run a command that the agent has saved in its journal
-// on disk. A 200 response grants it for one minute, and the command can no longer
-// expire or be canceled. After any other response the command must not run. Ack is
-// idempotent for the same agent session and for later sessions on the same
-// journal. See PROTOCOL.md, "Acknowledgement".
+// on disk. A 200 response grants permission for one minute, and the command can no
+// longer expire or be canceled. After any other response the command must not run.
+// Ack is idempotent for the same agent session and for later sessions that use the
+// same journal. See PROTOCOL.md, "Acknowledgement".
 var Ack = Endpoint[AckRequest, AckResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/commands/{id}/ack",
 	Errors: []Code{NotFound, AckedElsewhere, CommandExpired, CommandCanceled, CommandFinished, CommandLost},
@@ -89,8 +89,8 @@ var Ack = Endpoint[AckRequest, AckResponse]{
 // AckRequest identifies the command to acknowledge.
 type AckRequest struct {
 	ID string `path:"id" json:"-"`
-	// The agent's capabilities, as in [Hello]. If they do not include all that the
-	// command requires, it is canceled with reason capability_missing.
+	// The agent's capabilities, as in [Hello]. If the command requires a capability
+	// that is not listed, the command is canceled with reason capability_missing.
 	Capabilities []string `json:"capabilities,omitempty"`
 }
 
@@ -101,8 +101,9 @@ type AckResponse struct {
 	// For a deploy, a [CommandSecrets] encrypted with the node's public key and
 	// bound to this command. The agent must not log it.
 	Sealed []byte `json:"sealed,omitempty"`
-	// Sent instead of sealed to a node that has no encryption key, and only over
-	// mutual TLS. It never includes secret sets or registry credentials.
+	// Unencrypted secrets, sent instead of the `sealed` field to a node that has no
+	// encryption key, and only over mutual TLS. They never include secret sets or
+	// registry credentials.
 	Secrets *CommandSecrets `json:"secrets,omitempty"`
 }
 

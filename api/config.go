@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// GetConfig returns the calling node's configuration. The response is an
-// envelope containing a [Config]. Each response is signed with a higher seq, so
-// the agent can detect replays. It is available before approval so that
-// waiting nodes receive new server addresses. See PROTOCOL.md,
-// "Configuration".
+// GetConfig returns the calling node's configuration. The response is a signed
+// envelope containing a [Config]. Each response has a higher sequence number (seq)
+// than the previous one, so the agent can detect replays. Nodes that are awaiting
+// approval may also call this endpoint, so that they receive new server addresses. See
+// PROTOCOL.md, "Configuration".
 var GetConfig = Endpoint[DocumentRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true, Callers: AnyNode,
 }
@@ -21,8 +21,8 @@ var GetConfig = Endpoint[DocumentRequest, Envelope]{
 // DocumentRequest requests a signed config, secrets, SSH access or routes
 // document.
 type DocumentRequest struct {
-	// Seq of the last document of this type that the agent accepted. The
-	// response has a higher seq even if the server's clock has moved backward.
+	// Sequence number (seq) of the last document of this type that the agent accepted.
+	// The response has a higher seq even if the server's clock has moved backward.
 	After int64 `query:"after" json:"-" limit:"0..9007199254740990"`
 }
 

@@ -48,7 +48,7 @@ var DBProvision = Kind[DBProvisionPayload, DatabaseStatus]{
 type DBProvisionPayload struct {
 	DatabaseID string `json:"database_id"`
 	DatabaseSpec
-	// Fails the command instead of replacing lost data with an empty database.
+	// Fail if the database's data is missing, instead of creating an empty database.
 	RequireData bool `json:"require_data,omitempty"`
 }
 

@@ -197,6 +197,7 @@ func replaceNUL(text []byte) []byte {
 	if !bytes.Contains(text, []byte(`\u0000`)) {
 		return text
 	}
-	// The first pair skips escaped backslashes, which do not start an escape.
+	// Replacing an escaped backslash with itself consumes it, so that it is not
+	// mistaken for the start of a NUL escape.
 	return []byte(strings.NewReplacer(`\\`, `\\`, `\u0000`, `\ufffd`).Replace(string(text)))
 }

@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// HasSpec reports whether the definition describes services in any of its four
-// forms, rather than only a placement.
+// HasSpec reports whether the definition describes services, rather than only a
+// placement. It can do so with a spec, a Compose file, a git source or the fields of
+// a single service.
 func (d AppDefinition) HasSpec() bool {
 	return d.Spec != nil || d.Compose != "" || d.Git != nil || d.SingleService.isSet()
 }
@@ -66,9 +67,9 @@ func (p Placement) Validate() error {
 // IsEmpty reports whether no selection criteria are set.
 func (p Placement) IsEmpty() bool { return p.Node == "" && len(p.Labels) == 0 && p.Count == 0 }
 
-func (s SingleService) isSet() bool { return len(fieldsExcept(s)) > 0 }
+func (s SingleService) isSet() bool { return len(nonEmptyFieldsExcept(s)) > 0 }
 
-// ToSpec expands the shorthand into a valid spec with one service named app.
+// ToSpec converts s into a valid spec with one service, whose name is app.
 // Errors have the code [Invalid].
 func (s SingleService) ToSpec(app string) (AppSpec, error) {
 	if s.Build != nil && len(s.Routes) > 0 {

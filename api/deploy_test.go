@@ -10,6 +10,7 @@ import (
 )
 
 func TestDeployPayload(t *testing.T) {
+	// Each key is a substring of the expected validation error, or "" for no error.
 	for want, mutate := range map[string]func(*api.DeployPayload){
 		"":                func(*api.DeployPayload) {},
 		"deployment_id":   func(p *api.DeployPayload) { p.DeploymentID = "../dep" },

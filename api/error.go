@@ -517,8 +517,8 @@ func (e *Error) Unwrap() error { return e.cause }
 func (e *Error) Is(target error) bool { return target == e.Code }
 
 // NextAction returns how an agent should react to e. For an unknown code it
-// follows e.Action, unless that is [ActionStop]: only [NodeRevoked] may make an
-// agent discard its identity.
+// returns e.Action, but replaces [ActionStop] with [ActionRetry]: only [NodeRevoked]
+// may make an agent discard its identity.
 func (e *Error) NextAction() Action {
 	if _, known := codes[e.Code]; known || e.Action == ActionStop {
 		return e.Code.Action()

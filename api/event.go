@@ -36,7 +36,7 @@ type Event struct {
 // keepalive at least every 15 seconds.
 //
 // Events become visible in the order of their IDs, so a client that polls with
-// after misses none.
+// the after parameter does not miss any events.
 var ListEvents = Endpoint[ListEventsRequest, Page[Event]]{
 	Method: http.MethodGet, Path: "/api/v1/events", Scope: ScopeRead,
 	AltContentTypes:       []string{"application/x-ndjson", "text/event-stream"},

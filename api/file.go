@@ -82,7 +82,7 @@ func Digest(sha256 []byte) string {
 // PutFileResponse is the stored file.
 type PutFileResponse struct {
 	File
-	// Omitted if the server already had the file.
+	// Whether the upload created the file. Omitted if the server already had it.
 	Created bool `json:"created,omitempty"`
 }
 

@@ -33,9 +33,10 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 // ListDifferencesRequest holds the parameters of [ListDifferences].
 type ListDifferencesRequest struct{ PageRequest }
 
-// Difference is an app that is not in its desired state on a node. If app is empty,
-// it concerns a database, the agent's version, the mesh, a Kubernetes cluster's scope
-// or else the node's ingress settings.
+// Difference is something on a node that is not in its desired state, usually an app.
+// If the app field is empty, the difference concerns a database, the agent's version,
+// the mesh, the resources collected from a Kubernetes cluster or, if none of these,
+// the node's ingress settings.
 type Difference struct {
 	NodeID string `json:"node_id"`
 	// Node name.
@@ -50,8 +51,9 @@ type Difference struct {
 	ActualAgentVersion  string `json:"actual_agent_version,omitempty"`
 	// The node's mesh settings, address or peers differ.
 	Mesh bool `json:"mesh,omitempty"`
-	// Scope with which a Kubernetes cluster resumes collecting. Every active cluster is
-	// listed while the fleet is paused, because a restore may have widened its scope.
+	// Which resources will be collected from a Kubernetes cluster once the fleet is
+	// resumed. Every active cluster is listed while the fleet is paused, because a
+	// restore may have widened its scope.
 	Scope *InventoryScope `json:"scope,omitempty"`
 }
 

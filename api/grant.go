@@ -113,7 +113,7 @@ type ListGrantsRequest struct {
 
 // RevokeGrant revokes one grant, or all grants for a local user. Online nodes
 // are notified immediately. An offline node honors the grant until it
-// reconnects, the grant expires, or its access document is 7 days old.
+// reconnects, the grant expires, or its cached SSH access list is 7 days old.
 var RevokeGrant = Endpoint[RevokeGrantRequest, RevokeGrantResponse]{
 	Method: http.MethodDelete, Path: "/api/v1/access/{grant}", Scope: ScopeAdmin, Errors: []Code{NotFound},
 }

@@ -8,8 +8,8 @@ import "encoding/json/jsontext"
 type Health struct {
 	// Health of up to 8 runtimes, by runtime name.
 	Runtimes map[string]RuntimeHealth `json:"runtimes,omitempty"`
-	// Optional features that the node currently offers. The same limits apply
-	// as for capabilities.
+	// Optional features that the node currently offers. The server retains the
+	// first 32 distinct names of 1 to 40 letters, digits, "-" or "_".
 	Features []string     `json:"features,omitempty"`
 	State    *StateHealth `json:"state,omitempty"` // health of the agent's state directory
 	// Access to the fleet's image registry. Omitted if unknown.
@@ -18,10 +18,11 @@ type Health struct {
 	Ingress *IngressHealth `json:"ingress,omitempty"`
 	// State of the WireGuard mesh. Omitted unless the mesh is enabled.
 	Mesh *MeshHealth `json:"mesh,omitempty"`
-	// Why the node does not offer managed databases. Truncated to 4 KiB.
+	// Why the node cannot isolate networks from each other, and therefore does
+	// not offer managed databases. Truncated to 4 KiB.
 	IsolationError string `json:"isolation_error,omitempty"`
 
-	dropped []string
+	dropped []string // names of the invalid fields that were dropped during decoding
 }
 
 // StateHealth reports whether the agent can write to its state directory.

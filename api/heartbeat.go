@@ -8,9 +8,9 @@ import (
 )
 
 // Heartbeat reports a node's liveness, capacity and status. Malformed JSON,
-// duplicate names or invalid capacity fields cause a 400. Any other invalid
-// field is dropped and listed in the response's warnings. See PROTOCOL.md,
-// "Heartbeat".
+// duplicate JSON field names or invalid capacity fields (`cpu_cores`, `mem_bytes`
+// and `disk_bytes`) cause a 400. Any other invalid field is dropped and listed in
+// the response's warnings. See PROTOCOL.md, "Heartbeat".
 var Heartbeat = Endpoint[HeartbeatRequest, HeartbeatResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/heartbeat", AllowUnapproved: true, Callers: AnyNode,
 }
@@ -40,7 +40,7 @@ type HeartbeatRequest struct {
 	// TLS-intercepting proxy in use. Ignored unless the request is signed.
 	Proxy *Proxy `json:"proxy,omitempty"`
 	// Progress of the agent's journal (its on-disk record of commands), which
-	// lets the server detect a rollback of the node's state.
+	// lets the server detect that the node's state was reverted to an older copy.
 	Applied *JournalProgress `json:"applied,omitempty"`
 	// IDs of commands whose results the server has not confirmed. Informational
 	// only.
@@ -169,13 +169,14 @@ type Cursors struct {
 	Secrets *int64 `json:"secrets,omitempty"`
 	// Changes with the SSH grants assigned to the node.
 	Access *int64 `json:"access,omitempty"`
-	// Changes with the node's routes document. Omitted until ingress is configured on
-	// the node or the server is restored from a backup.
+	// Version of the node's ingress configuration (the routes document). Omitted until
+	// ingress is configured on the node or the server is restored from a backup.
 	Routes *int64 `json:"routes,omitempty"`
-	// Changes with the node's peers document. Omitted until the mesh is configured on
-	// the node or the server is restored from a backup.
+	// Version of the node's mesh configuration (the peers document). Omitted until the
+	// mesh is configured on the node or the server is restored from a backup.
 	Peers *int64 `json:"peers,omitempty"`
-	// Changes with the node's upgrade document. Omitted until an upgrade is requested.
+	// Version of the upgrade document, which names the agent version that the node
+	// should run. Omitted until an upgrade is requested.
 	Upgrade *int64 `json:"upgrade,omitempty"`
 }
 
@@ -230,8 +231,8 @@ func (r HeartbeatRequest) Validate() error {
 	return nil
 }
 
-// UnmarshalJSONFrom drops invalid fields and lists them in Dropped. Duplicate names
-// and undecodable capacity fields are errors.
+// UnmarshalJSONFrom drops invalid fields and lists them in Dropped. Duplicate JSON
+// field names and undecodable capacity fields are errors.
 func (r *HeartbeatRequest) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain HeartbeatRequest
 	dropped, err := decodeLenient(in, (*plain)(r), "cpu_cores", "mem_bytes", "disk_bytes")

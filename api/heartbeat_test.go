@@ -140,7 +140,7 @@ func TestHelloTruncatesStrings(t *testing.T) {
 	}
 }
 
-func TestCapabilities(t *testing.T) {
+func TestHelloFiltersAndLimitsCapabilities(t *testing.T) {
 	var names []string
 	for i := range 40 {
 		names = append(names, fmt.Sprintf(`"c%d"`, i), fmt.Sprintf(`"c%d"`, i), `"has space"`,

@@ -24,8 +24,8 @@ func InternalImage(repository, digest string) string {
 // Operators can read it but cannot push to it.
 func BuildRepository(app string) string { return app + ".build" }
 
-// MirrorRepository returns the repository that holds the images copied for an app.
-// Operators can read it but cannot push to it.
+// MirrorRepository returns the repository that holds the images copied from other
+// registries for an app. Operators can read it but cannot push to it.
 func MirrorRepository(app string) string { return app + ".mirror" }
 
 // RepositoryApp returns the name of the app that a repository belongs to: the text

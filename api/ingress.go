@@ -124,8 +124,8 @@ type RoutesDocument struct {
 	// JSON array of the [KeyPair] values that the routes name, encrypted with the
 	// node's public key and bound to the enclosing [Envelope].
 	SealedCertificates []byte `json:"sealed_certificates,omitempty"`
-	// Present if the node is in the mesh. For a gateway, routes also has the routes
-	// of the nodes that it serves.
+	// Present if the node is in the mesh. For a gateway, the `routes` field also
+	// includes the routes of the nodes behind the gateway.
 	Mesh *MeshRoutes `json:"mesh,omitempty"`
 }
 
@@ -173,12 +173,12 @@ var PostIngressReport = Endpoint[IngressReport, IngressReportResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/routes/status",
 }
 
-// IngressReport is the status of the routes and certificates on a node. It has
-// only settings if ingress is disabled.
+// IngressReport is the status of the routes and certificates on a node. If ingress
+// is disabled, the report contains only the settings.
 type IngressReport struct {
 	// Settings that the node is using, without defaults.
 	Settings IngressSettings `json:"settings"`
-	// Outcome of applying the settings. Heartbeats repeat it.
+	// Outcome of applying the settings. The agent also reports it in heartbeats.
 	Health *IngressHealth `json:"health,omitempty"`
 	// Version of the caddy binary, or the image reference.
 	Proxy string `json:"proxy,omitempty"`

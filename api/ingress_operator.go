@@ -67,8 +67,8 @@ type ListRoutesRequest struct {
 // RouteSummary is a route and its status across the nodes that should serve it.
 type RouteSummary struct {
 	AppRoute
-	// Includes the port if the route's nodes listen on a nonstandard one. If
-	// gateways serve the route, their port is used.
+	// URL of the route. It includes the port if the route's nodes listen on a nonstandard
+	// one. If gateways serve the route, it is the gateways' port.
 	URL string `json:"url"`
 	// The worst state on any node, or pending if no node serves the route. A route
 	// is active only if the proxy is ready and, with TLS, has a valid certificate.
@@ -87,8 +87,8 @@ type RouteSummary struct {
 	CertificateStatus *CertificateStatus `json:"certificate_status,omitempty"`
 }
 
-// CertificateExpiryWarning is how long before its expiry a certificate that is not
-// being renewed needs attention.
+// CertificateExpiryWarning is the remaining lifetime below which a certificate that is
+// not being renewed is reported as needing attention.
 const CertificateExpiryWarning = 14 * 24 * time.Hour
 
 // Certificate is an uploaded TLS certificate, without its private key.

@@ -61,7 +61,7 @@ func (c SnapshotChunk) Validate() error {
 	return nil
 }
 
-// InventoryAck is empty.
+// InventoryAck is the empty response to an accepted chunk, commit or delta.
 type InventoryAck struct{}
 
 // CommitSnapshot atomically replaces the visible inventory with the snapshot. It is

@@ -29,8 +29,9 @@ func decodeLenient(in *jsontext.Decoder, v any, required ...string) (dropped []s
 	return unmarshalLenient(data, v, required...)
 }
 
-// isStrict reports whether in rejects unknown fields. Lenient types then
-// reject undecodable fields too, so they need not buffer and parse their input again.
+// isStrict reports whether in rejects unknown fields. If so, the types that normally
+// skip undecodable fields (see [decodeLenient]) reject them instead, so they need not
+// buffer their input to parse it a second time.
 func isStrict(in *jsontext.Decoder) bool {
 	strict, _ := json.GetOption(in.Options(), json.RejectUnknownMembers)
 	return strict

@@ -146,8 +146,9 @@ type InventoryScope struct {
 	ExcludedNamespaces []string `json:"excluded_namespaces,omitempty"`
 }
 
-// InventoryScope returns the scope that s sets for a cluster whose Helm release
-// allows tiers up to maxTier. The server and the agent each compute it.
+// InventoryScope returns which resources are collected under these settings from a
+// cluster whose Helm release allows access tiers up to maxTier. The server and the
+// agent each compute it.
 func (s Settings) InventoryScope(maxTier int) InventoryScope {
 	return InventoryScope{
 		Tier:               min(*s.EffectiveTier(&maxTier), KubeTierWorkloads),

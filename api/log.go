@@ -40,7 +40,7 @@ type LogLease struct {
 	Follow bool `json:"follow"`
 	// Send only lines at or after this time (server clock).
 	Since *time.Time `json:"since,omitempty"`
-	// Timestamp (node clock) of the last line received, by instance ID.
+	// Timestamp (node clock) of the last line that the server received, by instance ID.
 	// Overrides since and tail for those instances.
 	After map[string]time.Time `json:"after,omitempty"`
 	// Send only this many of each instance's most recent lines. Default: all.
@@ -77,7 +77,7 @@ type PostLogRequest struct {
 	Lines []LogLine `json:"lines,omitempty" limit:"..500"`
 	// Human-readable explanation of missing lines.
 	Note string `json:"note,omitempty" limit:"..4096"`
-	// Marks the final batch of a lease without follow.
+	// Marks the final batch. Used only for a lease whose follow field is false.
 	End bool `json:"end,omitempty"`
 }
 
@@ -147,12 +147,13 @@ func SanitizeLogLine(raw []byte) string {
 //
 // The default format is plain text without terminal escapes. With
 // application/x-ndjson or text/event-stream, each record is an [AppLogLine] and
-// a keepalive is sent at least every 15 seconds. SSE events are named line or
-// note, and a line's id is its position.
+// a keepalive is sent at least every 15 seconds. SSE events are named "line" or
+// "note". The id of a line event is its position (INSTANCE@TIME), from which a
+// client can resume.
 //
 // A note reports nodes that are offline or do not respond within 20 seconds,
 // and lines dropped for a slow client. A client that stops reading for 10
-// seconds is disconnected and can resume with after.
+// seconds is disconnected and can resume with the after parameter.
 var GetAppLogs = RawEndpoint{
 	Method: http.MethodGet, Path: "/api/v1/apps/{app}/logs", Scope: ScopeRead,
 	ContentType: "text/plain", AltContentTypes: []string{"application/x-ndjson", "text/event-stream"},

@@ -240,7 +240,7 @@ type MeshReport struct {
 	// Cursor of the peers document that the node last tried to apply. The node has
 	// no peers other than those in that document, even if health is not ready.
 	Cursor int64 `json:"cursor"`
-	// Settings that the node is using, without defaults.
+	// Settings that the node is using. Defaults are not filled in for unset fields.
 	Settings MeshSettings `json:"settings"`
 	// Mesh address that the node is using, from its peers document, with the
 	// prefix length.

@@ -86,8 +86,8 @@ type NodeMesh struct {
 	PublicKey string `json:"public_key,omitempty"`
 	// HOST:PORT that peers connect to, whether configured or detected.
 	Endpoint string `json:"endpoint,omitempty"`
-	// Whether the node has confirmed its latest settings and peers. Health shows
-	// the outcome.
+	// Whether the node has confirmed its latest settings and peers. The `health`
+	// field shows whether applying them succeeded.
 	Applied bool `json:"applied"`
 	// The server was restored from a backup. Changed settings are stored, but the
 	// node does not apply them until an operator resumes the fleet.

@@ -3,8 +3,9 @@ package api
 import "strings"
 
 // NodeValues returns the values that the services' NodeEnv settings need from a
-// node, by source, or nil if there are none. The spec may be redacted. It returns
-// an [Invalid] error if the node lacks a label.
+// node, or nil if there are none. The keys are "id", "name" or "labels.KEY", as in
+// NodeEnv. It also works on a redacted spec. It returns an [Invalid] error if the
+// node lacks a required label.
 func (s AppSpec) NodeValues(id, name string, labels Labels) (map[string]string, error) {
 	if !s.usesNodeValues() {
 		return nil, nil

@@ -28,8 +28,9 @@ func (s Scope) Includes(required Scope) bool {
 }
 
 // PinnedALPN is a TLS application protocol name that a client offers, in
-// addition to HTTP, to ask the operator listener for the certificate issued by
-// the fleet CA. The server never selects it.
+// addition to HTTP, to make the operator API present the certificate issued by
+// the fleet CA instead of a custom certificate. The server never negotiates this
+// protocol.
 const PinnedALPN = "beckon-pinned"
 
 // MaxOperatorTokenTTL is the maximum lifetime of an expiring operator token.

@@ -41,11 +41,11 @@ const (
 	Draining    Availability = "draining"    // cordoned, and its apps are being moved away
 )
 
-// UpdateNode changes a node's name, labels or availability. Labels also select
-// secret sets and SSH grants, so changing them or the name requires the admin
-// scope. Apps whose placement names the node stay on it after a rename. The node
-// must be active or awaiting approval. Apps are added and removed in the
-// background.
+// UpdateNode changes a node's name, labels or availability. Labels also determine
+// which secret sets and SSH grants the node receives. Changing the labels or the
+// name requires the admin scope. Apps that are placed on the node by name stay on
+// it after a rename. The node must be active or awaiting approval. Apps are added
+// and removed in the background.
 var UpdateNode = Endpoint[UpdateNodeRequest, NodeUpdate]{
 	Method: http.MethodPatch, Path: "/api/v1/nodes/{node}", Scope: ScopeDeploy,
 	Errors: []Code{NotFound, NodeInactive, WrongNodeKind, NameTaken, SecretsTooLarge, TooLarge},

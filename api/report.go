@@ -18,10 +18,12 @@ var PostReport = Endpoint[Report, ReportResponse]{
 // Report is the state that an agent observed on its node.
 type Report struct {
 	// The server_time from the response to the last heartbeat that included
-	// `hello`, received before the agent inspected its instances. The server
-	// ignores apps that have a newer command result.
+	// `hello`. The agent must have received that response before it inspected its
+	// instances. The server ignores the reported state of any app that has a
+	// command result newer than this time.
 	AsOf *time.Time `json:"as_of,omitempty"`
-	// Deployments listed in that response's active_deployments.
+	// The state of the deployments listed in active_deployments of the heartbeat
+	// response that as_of refers to.
 	Deployments []DeploymentReport `json:"deployments,omitempty" limit:"..500"`
 	// Deployments on the node that are not listed in active_deployments.
 	UnexpectedDeployments []UnexpectedDeployment `json:"unexpected_deployments,omitempty" limit:"..100"`

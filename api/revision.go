@@ -168,7 +168,7 @@ type Plan struct {
 	// remain.
 	RemovedNodes []string `json:"removed_nodes,omitempty"`
 	RemovedCount int      `json:"removed_count,omitempty"`
-	// Policy with its defaults filled in.
+	// Rollout policy, with defaults filled in.
 	Rollout RolloutPolicy `json:"rollout"`
 	// Revision that a rollback would restore.
 	RestoredRevision int64         `json:"restored_revision,omitempty"`

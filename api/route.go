@@ -61,7 +61,8 @@ type AppRoute struct {
 	Route
 }
 
-// These patterns exclude braces, which the proxy would expand as placeholders.
+// These patterns exclude braces, which the ingress proxy would expand as
+// placeholders.
 var (
 	hostLabelPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 	routePathPattern = regexp.MustCompile(`^(/|(/\.*[\w~@:+-][\w.~@:+-]*)+)$`)

@@ -74,12 +74,12 @@ func (s Service) validateSource(v validator, spec AppSpec) {
 	s.Archive.validate(v.at("archive"))
 	v.check(len(s.Command) > 0 && s.Command[0] != "", "command", "required with an archive")
 	v.check(len(s.Ports) <= 1, "ports", "a process can have only one port")
-	for _, field := range fieldsExcept(s, "archive", "command", "env", "secrets", "replicas", "job",
+	for _, field := range nonEmptyFieldsExcept(s, "archive", "command", "env", "secrets", "replicas", "job",
 		"depends_on", "ports", "readiness", "min_ready_s", "ready_timeout_s", "restart", "max_restarts",
 		"update_order", "stop_signal", "stop_grace_period_s", "resources", "node_env", "routes", "drain_timeout_s") {
 		v.check(false, field, containersOnlyMessage)
 	}
-	for _, field := range fieldsExcept(s.Resources, "cpu_cores", "mem_bytes", "pids") {
+	for _, field := range nonEmptyFieldsExcept(s.Resources, "cpu_cores", "mem_bytes", "pids") {
 		v.check(false, "resources."+field, containersOnlyMessage)
 	}
 }
@@ -180,7 +180,7 @@ func (s Service) validateOverlap(v validator) {
 
 func (s Service) validateMounts(v validator, spec AppSpec) {
 	targets := map[string]bool{}
-	claim := func(v validator, field, target string) {
+	checkTarget := func(v validator, field, target string) {
 		v.check(isAbsolutePath(target), field, absolutePathMessage)
 		v.check(target != "/", field, "cannot be the root directory")
 		v.check(!targets[target], field, "another mount has the same target")
@@ -189,10 +189,10 @@ func (s Service) validateMounts(v validator, spec AppSpec) {
 	v.check(len(s.Mounts) <= maxSpecKeys, "mounts", "at most %d are allowed", maxSpecKeys)
 	for i, m := range s.Mounts {
 		m.validate(v.index("mounts", i), spec)
-		claim(v.index("mounts", i), "target", m.Target)
+		checkTarget(v.index("mounts", i), "target", m.Target)
 	}
 	for target := range sortedMap(s.Container.Tmpfs) {
-		claim(v, "container.tmpfs", path.Clean(target))
+		checkTarget(v, "container.tmpfs", path.Clean(target))
 	}
 }
 
@@ -229,7 +229,7 @@ func (m Mount) validate(v validator, spec AppSpec) {
 		v.check(false, "type", "must be one of volume, file, config, secret, bind, tmpfs")
 	}
 	v.check(defined, "source", "%s %q is not defined", m.Type, Truncate(m.Source, 140))
-	for _, field := range fieldsExcept(m, "type", "target", "read_only") {
+	for _, field := range nonEmptyFieldsExcept(m, "type", "target", "read_only") {
 		v.check(slices.Contains(mountFields[m.Type], field), field, "does not apply to a %s mount", m.Type)
 	}
 	v.check(m.Subpath == "" || isRelativePath(m.Subpath), "subpath", relativePathMessage)

@@ -6,7 +6,7 @@ package api
 type AppSpec struct {
 	// Services by name. Either all run images or all run archives.
 	Services map[string]Service `json:"services" limit:"1..50"`
-	// Named volumes by key.
+	// Named volumes by key, which is the name that services use to refer to them.
 	Volumes map[string]VolumeSpec `json:"volumes,omitempty"`
 	// Networks by key. The network `default` exists without being declared.
 	Networks map[string]NetworkSpec `json:"networks,omitempty"`
@@ -55,8 +55,9 @@ type Service struct {
 	// Names of up to 20 secret sets to inject as environment variables. Later
 	// sets override earlier ones, and all of them override env and node_env.
 	Secrets []string `json:"secrets,omitempty"`
-	// Names of up to 8 managed databases to link to. Each sets DATABASE_URL_NAME,
-	// and the first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE, PGUSER and
+	// Names of up to 8 managed databases to link to. Each sets an environment
+	// variable named after the database, such as DATABASE_URL_MY_DB for my-db. The
+	// first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE, PGUSER and
 	// PGPASSWORD. These override all other variables.
 	Databases []string `json:"databases,omitempty"`
 	// Instances per node. Default: 1.
@@ -74,8 +75,9 @@ type Service struct {
 	Networks map[string]NetworkAttachment `json:"networks,omitempty"`
 	// Overrides the image's health check.
 	HealthCheck *HealthCheck `json:"health_check,omitempty"`
-	// Probe run by the agent. Default: when an instance starts, one of its routed
-	// ports, or else of its published TCP ports, must accept a connection.
+	// Probe run by the agent. Default: when an instance starts, it must accept a
+	// connection on one of the ports that its routes use or, if it has no routes, on
+	// one of its published TCP ports.
 	Readiness *Readiness `json:"readiness,omitempty"`
 	// Seconds that a new instance must stay up. Default: 3 if it has no health
 	// check or probe, and otherwise 0.
@@ -283,13 +285,13 @@ type MountType string
 
 // Mount types.
 const (
-	// The source is a key of volumes, or empty for an anonymous volume.
+	// The source is a key of the spec's `volumes`, or empty for an anonymous volume.
 	MountVolume MountType = "volume"
-	// The source is a key of files or a path inside one.
+	// The source is a key of the spec's `files`, or a path inside such a directory.
 	MountFile MountType = "file"
-	// The source is a key of configs. Always read-only.
+	// The source is a key of the spec's `configs`. Always read-only.
 	MountConfig MountType = "config"
-	// The source is a key of secret_files. Always read-only.
+	// The source is a key of the spec's `secret_files`. Always read-only.
 	MountSecret MountType = "secret"
 	// The source is an absolute path on the node. Requires host access.
 	MountBind MountType = "bind"

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// fieldsExcept returns the JSON names of the fields of the struct v that are set
-// and not in allowed. An empty map or slice counts as unset.
-func fieldsExcept(v any, allowed ...string) (names []string) {
+// nonEmptyFieldsExcept returns the JSON names of the fields of the struct v that
+// are set and not in allowed. An empty map or slice counts as unset.
+func nonEmptyFieldsExcept(v any, allowed ...string) (names []string) {
 	for field, value := range reflect.ValueOf(v).Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		empty := (value.Kind() == reflect.Map || value.Kind() == reflect.Slice) && value.Len() == 0

@@ -20,7 +20,7 @@ func (s AppSpec) HostAccess() (paths []string) {
 	// add reports the fields of v that are set, except those that are always
 	// harmless (listed in always) or have a harmless value (true in confined).
 	add := func(prefix string, v any, confined map[string]bool, always ...string) {
-		for _, field := range fieldsExcept(v, always...) {
+		for _, field := range nonEmptyFieldsExcept(v, always...) {
 			if !confined[field] {
 				paths = append(paths, prefix+"."+field)
 			}
@@ -72,11 +72,13 @@ var (
 	isSafeTmpfsOption = anyOf("", "defaults", "rw", "ro", "exec", "noexec", "nosuid", "nodev",
 		"noatime", "nodiratime", "relatime", `(size|mode|uid|gid|nr_inodes|nr_blocks)=[\w.%]+`)
 	isSafeSecurityOpt = anyOf(`no-new-privileges([:=]true)?`)
-	// Other drivers make the engine connect to sockets from the host.
+	// Other log drivers make the engine open connections from the host, outside the
+	// container's network.
 	isSafeLogDriver = anyOf("", "json-file", "local", "none")
 	isSafeLogOption = anyOf("max-size", "max-file", "compress", "mode", "max-buffer-size", "tag",
 		"labels", "labels-regex", "env", "env-regex")
-	// The mode bridge is absent because unrelated containers share that network.
+	// The network mode "bridge" is not safe, because unrelated containers share that
+	// network.
 	isSafeNamespace = anyOf("none", "private", "shareable", "service:.+")
 )
 

@@ -47,7 +47,8 @@ func (s AppSpec) SecretSets() (names []string) {
 	return slices.Compact(names)
 }
 
-// Archives returns a pointer to every upload reference in the spec.
+// Archives returns pointers to all of the spec's references to uploaded files: process
+// archives, build contexts and the sources of file mounts.
 func (s AppSpec) Archives() (archives []*Archive) {
 	for _, name := range s.ServiceNames() {
 		archives = append(archives, s.Services[name].Archive)

@@ -9,10 +9,13 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// fieldClasses classifies every field of a spec. A field is "public" if Redact
-// retains it, and "host" if an arbitrary value needs host access. A name that
+// fieldClasses classifies every field of a spec. It maps a class and the path of a
+// parent field to the names of that parent's fields, separated by spaces.
+//
+// A field is "public" if Redact retains it, and otherwise "confidential". It is
+// also "host" if setting it to an arbitrary value needs host access. A name that
 // ends in * covers all the fields below it, and is allowed only in the most
-// restrictive class.
+// restrictive class, "confidential host".
 var fieldClasses = map[string]map[string]string{
 	"public": {
 		"services": `image archive.file_id archive.sha256 archive.size_bytes platform pull_policy secrets databases
@@ -70,9 +73,9 @@ func classOf(path string) string {
 	return "unclassified"
 }
 
-// singleFieldValues returns, for each scalar reachable from typ, a value in
-// which only that scalar is set, by field path. If set is false, the values have
-// the same structure, but the scalar is zero.
+// singleFieldValues maps the path of each scalar field reachable from typ to a
+// value of type typ in which only that field is set. If set is false, the values
+// have the same structure, but the field is zero.
 func singleFieldValues(typ reflect.Type, set bool) map[string]reflect.Value {
 	values := map[string]reflect.Value{}
 	wrap := func(prefix string, inner reflect.Type, store func(outer, inner reflect.Value)) {
@@ -151,7 +154,7 @@ func TestHostAccessDependsOnValues(t *testing.T) {
 			t.Errorf("%s: HostAccess() = %v, want %v", fields, got, want)
 		}
 	}
-	// The first value of each option is harmless. The others are not.
+	// The first value of each option needs no host access. All other values do.
 	for field, values := range map[string][]string{
 		"name":          {`"db"`, `"beckon-0a1b2c_shop_web"`, `"3f2a9c3f2a9c"`},
 		"labels":        {`{"traefik.enable": ""}`, `{"beckon.app": ""}`, `{"com.docker.compose.project": ""}`},

@@ -183,7 +183,7 @@ func TestClone(t *testing.T) {
 	}
 }
 
-func TestInstanceConfig(t *testing.T) {
+func TestInstanceConfigOmitsSettingsThatNeedNoRestart(t *testing.T) {
 	base := specWith(t, "").Services["web"].InstanceConfig()
 	for fields, want := range map[string]bool{
 		`"replicas": 3, "depends_on": {"x": {}}, "readiness": {}, "min_ready_s": 1`: true,

@@ -122,7 +122,7 @@ func (a *Archive) validate(v validator) {
 
 func (s AppSpec) validateEngineResources(v validator) {
 	if s.Runtime() == RuntimeProcess {
-		for _, field := range fieldsExcept(s, "services") {
+		for _, field := range nonEmptyFieldsExcept(s, "services") {
 			v.check(false, field, containersOnlyMessage)
 		}
 	}
@@ -144,7 +144,7 @@ func (s AppSpec) validateEngineResources(v validator) {
 // validateConflicts checks that no two services claim the same container name,
 // static address or port.
 func (s AppSpec) validateConflicts(v validator) {
-	owners := map[string]string{}
+	owners := map[string]string{} // service name by "FIELD=VALUE"
 	var published []Port
 	for name, service := range sortedMap(s.Services) {
 		if service.ReplicaCount() == 0 {
@@ -216,7 +216,8 @@ func (v validator) address(field, value string) {
 	v.check(value == "" || err == nil && addr.Zone() == "", field, "must be an IP address")
 }
 
-// engineName checks that value is empty or can name a resource in the engine.
+// engineName checks that value is empty or is a valid name for a Docker resource,
+// such as a volume or network.
 func (v validator) engineName(field, value string) {
 	v.check(value == "" || isKey(value, 255), field, "use at most 255 letters, digits, -, _ or .")
 }

@@ -30,7 +30,8 @@ type Status struct {
 	// Number of online nodes by how they are notified of new work: stream,
 	// long_poll or interval.
 	ByTransport map[string]int `json:"by_transport"`
-	// Seconds between heartbeats. Unless it is fixed, it grows with the fleet.
+	// Seconds between heartbeats. It grows with the size of the fleet, unless it is set
+	// with --heartbeat-interval.
 	HeartbeatIntervalS int `json:"heartbeat_interval_s"`
 	// Number of nodes awaiting approval.
 	AwaitingApproval int `json:"awaiting_approval"`

@@ -40,11 +40,11 @@ func OneLine(text string, limit int) string {
 	return Truncate(strings.Join(strings.Fields(Printable(text)), " "), limit)
 }
 
-// Abbreviate joins the first few names and counts the rest.
+// Abbreviate joins the first five names and appends the number of names omitted.
 func Abbreviate(names []string) string { return JoinNames(names, len(names), 5) }
 
-// JoinNames joins up to limit names and counts the rest of total, as in "a, b and
-// 7 more".
+// JoinNames joins up to limit names and appends the number omitted, as in "a, b and
+// 7 more". total is the length of the complete list, which may exceed len(names).
 func JoinNames(names []string, total, limit int) string {
 	names = names[:min(len(names), limit)]
 	text := strings.Join(names, ", ")

@@ -16,7 +16,7 @@ const (
 )
 
 // A Transfer is a temporary file that the server passes between an operator
-// and a node.
+// and a node, such as a database dump that is being imported or exported.
 type Transfer struct {
 	ID string `json:"id"`
 	// Bytes stored so far, which is the offset of the next chunk.
@@ -28,8 +28,8 @@ type Transfer struct {
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 }
 
-// CreateTransfer starts the upload of a dump to import. The transfer is deleted
-// after 24 hours.
+// CreateTransfer starts the upload of a database dump to import. The transfer is
+// deleted after 24 hours.
 var CreateTransfer = Endpoint[CreateTransferRequest, Transfer]{
 	Method: http.MethodPost, Path: "/api/v1/transfers", Scope: ScopeAdmin, Status: http.StatusCreated,
 }

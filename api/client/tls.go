@@ -20,7 +20,7 @@ import (
 // the dialed host name play no part in verification. See PROTOCOL.md, "CA pin".
 func PinnedTLS(now func() time.Time, pins ...seal.Pin) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, // to identify old proxies; 1.3 is enforced below
+		MinVersion: tls.VersionTLS12, // so that a TLS 1.2 proxy can be identified; 1.3 is enforced below
 		Time:       now,
 		// The dialed name is still sent as SNI, so SNI routing works.
 		// VerifyConnection performs all verification, including on resumed

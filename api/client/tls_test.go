@@ -257,7 +257,7 @@ func TestDialedNameIsSentAsSNIButNotVerified(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	go accept(listener)
+	go serveOneByte(listener)
 	config := client.PinnedTLS(func() time.Time { return testTime }, ca.pin())
 	config.ServerName = "control.example"
 	conn, err := tls.Dial("tcp", listener.Addr().String(), config)
@@ -270,9 +270,9 @@ func TestDialedNameIsSentAsSNIButNotVerified(t *testing.T) {
 	}
 }
 
-// accept writes one byte to each connection. Reading it makes the client
-// process its session ticket.
-func accept(listener net.Listener) {
+// serveOneByte writes one byte to each connection. Reading that byte makes
+// the client process the TLS session ticket that precedes it.
+func serveOneByte(listener net.Listener) {
 	for {
 		conn, err := listener.Accept()
 		if err != nil {
@@ -298,7 +298,7 @@ func TestTLS12IsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	go accept(listener)
+	go serveOneByte(listener)
 	conn, err := tls.Dial("tcp", listener.Addr().String(),
 		client.PinnedTLS(func() time.Time { return testTime }, ca.pin()))
 	if err == nil {
@@ -319,7 +319,7 @@ func TestResumedConnectionIsVerified(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	go accept(listener)
+	go serveOneByte(listener)
 	now := testTime
 	cache := tls.NewLRUClientSessionCache(10)
 	dial := func(pin seal.Pin) (resumed bool, err error) {

@@ -50,6 +50,7 @@ func (s *rangeServer) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestDownload(t *testing.T) {
 	const content = "0123456789abcdefghijABCDE"
 	body := func(text string) io.ReadCloser { return io.NopCloser(strings.NewReader(text)) }
+	// second applies edit to the second response only.
 	second := func(edit func(*http.Response)) func(int, *http.Response) {
 		return func(n int, resp *http.Response) {
 			if n == 2 {
@@ -57,6 +58,7 @@ func TestDownload(t *testing.T) {
 			}
 		}
 	}
+	// The ranges that are requested without a retry, and if the second one is retried.
 	const all, repeated = "0-9 10-19 20-24", "0-9 10-19 10-19 20-24"
 	for name, tt := range map[string]struct {
 		partial    string
@@ -137,7 +139,8 @@ func TestDownload(t *testing.T) {
 	}
 }
 
-// lossyTarget loses the request or the response of every first attempt.
+// lossyTarget is an upload target that fails the first attempt to send each chunk, by
+// losing either the request or the response.
 type lossyTarget struct {
 	data         []byte
 	complete     bool

@@ -18,7 +18,7 @@ import (
 const operatorRetryFor = 2 * time.Minute
 
 // UploadTransfer uploads the content of r, whose size need not be known, as a new
-// transfer. It retries failed chunks and verifies the digest that the server
+// [api.Transfer]. It retries failed chunks and verifies the digest that the server
 // computed. progress, if not nil, receives the number of bytes stored so far.
 // Errors are the same as for [Call], or come from r.
 func UploadTransfer(ctx context.Context, c *Client, r io.Reader, progress func(bytes int64)) (api.Transfer, error) {
@@ -139,7 +139,7 @@ const (
 )
 
 // Retry calls attempt until it succeeds, the server rejects it, or o.RetryFor has
-// passed since the first failure. Each attempt may take two minutes.
+// passed since the first failure. Each attempt times out after two minutes.
 func (o TransferOptions) Retry(ctx context.Context, attempt func(context.Context) error) error {
 	var deadline time.Time
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {

@@ -23,7 +23,7 @@ func CommandInfo(node, command string) Info {
 }
 
 // JoinInfo returns the info for a join request to the fleet with the given
-// pin.
+// pin (the fingerprint of its CA).
 func JoinInfo(pin Pin) Info { return Info("beckon-join:v1" + pin) }
 
 // ParseRecipient parses a raw 32-byte X25519 public key. It returns

@@ -21,14 +21,14 @@ import (
 // as a signer.
 //
 // The OID is under the example enterprise number of RFC 5612 and is meaningful
-// only under a fleet's own CA. Its components are below 2^31, the limit of
-// Go's and other parsers.
+// only under a fleet's own CA. Its components are below 2^31, because the
+// ASN.1 parsers of Go and some other implementations reject larger values.
 var SignerUsage = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 32473, 2451, 1}
 
 // TrustStore holds the CAs and signing keys with which a node authenticates its
 // server.
 type TrustStore struct {
-	Generation int64
+	Generation int64               // increases whenever the trusted keys change
 	CAs        []*x509.Certificate // newest first
 	Keys       Keys
 }
@@ -76,7 +76,8 @@ func spki[K PublicKey](key K) []byte {
 	return der
 }
 
-// VerifyTrustDocument verifies and decodes a trust envelope using only the CA pin. The
+// VerifyTrustDocument verifies and decodes a trust document, the signed list of the
+// fleet's CAs and signing keys, using only pin, the fingerprint of a CA. The
 // document must list the pinned CA and be signed by a key that this CA
 // certified. Other CAs are trusted only if the pinned CA cross-signed them.
 // Errors have the code [api.SignatureInvalid]. See PROTOCOL.md,

@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestSizesMatchAge(t *testing.T) {
+func TestCiphertextSizeAndRoundTrip(t *testing.T) {
 	key, err := GenerateKey()
 	if err != nil {
 		t.Fatal(err)

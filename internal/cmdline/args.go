@@ -37,17 +37,17 @@ func splitArgs(root command, args []string) (l commandLine, err error) {
 			l.version = true
 		case isFlag(arg):
 			args, err = l.addFlag(arg, args)
-		case l.cmd.takesChildCommand():
+		case l.cmd.takesExternalCommand():
 			l.args, args = append([]string{arg}, args...), nil
 		case len(l.args) == 0 && l.cmd.Command.Command(arg) != nil:
 			l.cmd = l.cmd.child(l.cmd.Command.Command(arg))
-		case len(l.cmd.Subcommands) == 0, l.cmd.isHybrid():
+		case len(l.cmd.Subcommands) == 0, l.cmd.takesFileOrSubcommand():
 			l.args = append(l.args, arg)
 		default:
 			return l, l.cmd.unknownCommand(arg)
 		}
 	}
-	if err == nil && l.cmd.isHybrid() && l.argLooksLikeCommand() {
+	if err == nil && l.cmd.takesFileOrSubcommand() && l.argLooksLikeCommand() {
 		err = fmt.Errorf("%w; for a file of that name, write ./%s", l.cmd.unknownCommand(l.args[0]), l.args[0])
 	}
 	return l, err
@@ -55,10 +55,10 @@ func splitArgs(root command, args []string) (l commandLine, err error) {
 
 var commandNamePattern = regexp.MustCompile(`^[a-zA-Z]+$`)
 
-// argLooksLikeCommand reports whether the first argument of a hybrid command was
-// probably meant as a subcommand. That is the case if the argument is a plain word
-// and either resembles a subcommand's name or is not accompanied by any of the
-// command's own flags.
+// argLooksLikeCommand reports whether the first argument of a command that takes
+// either a file or a subcommand was probably meant as a subcommand. That is the case
+// if the argument is a plain word and either resembles a subcommand's name or is not
+// accompanied by any of the command's own flags.
 func (l *commandLine) argLooksLikeCommand() bool {
 	if len(l.args) == 0 || !commandNamePattern.MatchString(l.args[0]) {
 		return false
@@ -135,7 +135,7 @@ func allowsEmpty(flag cli.Flag) bool {
 // checkArgs checks that the command is runnable and that the number of
 // arguments matches its ArgsUsage.
 func (l *commandLine) checkArgs() error {
-	if l.cmd.Action == nil || l.cmd.isHybrid() && len(l.args) == 0 && !l.hasOwnFlag() {
+	if l.cmd.Action == nil || l.cmd.takesFileOrSubcommand() && len(l.args) == 0 && !l.hasOwnFlag() {
 		return fmt.Errorf("missing command (available: %s)", l.cmd.subcommandNames())
 	}
 	names := strings.Fields(l.cmd.ArgsUsage)

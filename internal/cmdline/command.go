@@ -29,7 +29,7 @@ func rootCommand(app *cli.App) command {
 const Standalone = "standalone"
 
 func (c command) child(sub *cli.Command) command {
-	if c.isHybrid() || sub.Category == Standalone {
+	if c.takesFileOrSubcommand() || sub.Category == Standalone {
 		c.Command = &cli.Command{} // its flags apply only to its own action
 	}
 	inherited := slices.DeleteFunc(c.withInheritedFlags().Flags, func(f cli.Flag) bool {
@@ -50,7 +50,7 @@ func (c command) Synopsis() string {
 	args := c.ArgsUsage
 	if c.Action == nil {
 		args = "COMMAND"
-	} else if c.isHybrid() {
+	} else if c.takesFileOrSubcommand() {
 		args += "|COMMAND"
 	} else if len(c.Subcommands) > 0 {
 		args = "[COMMAND]"
@@ -58,12 +58,12 @@ func (c command) Synopsis() string {
 	return strings.TrimSpace(c.Path + " [OPTIONS] " + args)
 }
 
-// takesChildCommand reports whether the arguments are another program's command
+// takesExternalCommand reports whether the arguments are another program's command
 // line, whose flags must not be parsed.
-func (c command) takesChildCommand() bool { return c.ArgsUsage == "[CMD...]" }
+func (c command) takesExternalCommand() bool { return c.ArgsUsage == "[CMD...]" }
 
-// isHybrid reports whether the command takes either a file or a subcommand.
-func (c command) isHybrid() bool { return c.ArgsUsage == "FILE" && len(c.Subcommands) > 0 }
+// takesFileOrSubcommand reports whether the command takes either a file or a subcommand.
+func (c command) takesFileOrSubcommand() bool { return c.ArgsUsage == "FILE" && len(c.Subcommands) > 0 }
 
 func (c command) unknownCommand(name string) error {
 	return fmt.Errorf("unknown command %q (available: %s)", name, c.subcommandNames())

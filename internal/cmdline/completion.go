@@ -79,7 +79,7 @@ func completions(ctx context.Context, app *cli.App, words []string) []string {
 	switch {
 	case line.flagMissingValue != nil:
 		return line.completeValue(ctx, app, flagCompletion(line.flagMissingValue, current), "")
-	case err != nil, line.cmd.takesChildCommand() && len(line.args) > 0:
+	case err != nil, line.cmd.takesExternalCommand() && len(line.args) > 0:
 		return nil
 	case strings.HasPrefix(current, "-") && !slices.Contains(before, "--"):
 		name, prefix, hasValue := strings.Cut(current, "=")

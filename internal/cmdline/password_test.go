@@ -11,7 +11,7 @@ func TestRejectPassword(t *testing.T) {
 		"http://px:3128":                          true,
 		"px:3128":                                 true,
 		"postgres://me@db:5432/beckon":            true,
-		"http://me:secret@px:2":                   true,
+		"http://me:secret@px:2":                   true, // comes from TEST_URL, not the command line
 		"/run/x.sock":                             true,
 		"http://me:secret@px":                     false,
 		"me:secret@px":                            false,

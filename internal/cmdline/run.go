@@ -26,8 +26,9 @@ import (
 // defines them and "--". Only slice flags may be repeated. Values are never
 // trimmed or split at commas, and may be empty only if the flag is declared
 // with [AllowEmpty] or [AllowEmptyItems]. If ArgsUsage is "[CMD...]", flags end
-// at the first argument. If it is "FILE", the command may also have subcommands,
-// which do not inherit its flags. Nor does a [Standalone] subcommand.
+// at the first argument. If ArgsUsage is "FILE", the command may also have
+// subcommands, which do not inherit its flags. A [Standalone] subcommand does not
+// inherit its parent's flags either.
 //
 // The first SIGINT or SIGTERM cancels the action's context, and the second
 // terminates the process. A closed stdout pipe neither stops the action nor
@@ -114,7 +115,8 @@ func execute(ctx context.Context, app cli.App, line commandLine) error {
 var missingFlagsPattern = regexp.MustCompile(`^Required (flags?) "(.+)" not set$`)
 
 // describeParseError replaces package flag's bare "parse error" with the kind
-// of value that was expected, and words a missing flag like a missing argument.
+// of value that was expected, and rewrites the error for a missing required flag
+// in the same form as the error for a missing argument.
 func describeParseError(err error, flags []cli.Flag) error {
 	if m := missingFlagsPattern.FindStringSubmatch(err.Error()); m != nil {
 		return fmt.Errorf("missing %s --%s", m[1], strings.ReplaceAll(m[2], ", ", ", --"))

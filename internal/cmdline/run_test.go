@@ -494,7 +494,7 @@ func TestEmptyFlagValue(t *testing.T) {
 	}
 }
 
-func TestChildFlagsAreNotParsed(t *testing.T) {
+func TestFlagsOfWrappedCommandAreNotParsed(t *testing.T) {
 	app := sampleApp(func(c *cli.Context) error { return Failedf("%v", c.Args().Slice()) })
 	app.Command("run").ArgsUsage = "[CMD...]"
 	_, _, got := runApp(app, strings.Fields("run --set s echo -o json --help -- x")...)

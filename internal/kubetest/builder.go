@@ -63,8 +63,8 @@ func readyCondition() []Object {
 	return []Object{{"type": "Ready", "status": "True", "lastTransitionTime": timestamp, "message": Marker}}
 }
 
-// OneOfEach returns an object of every kind in an inventory. All are named web, except
-// for the namespace, which comes before its contents.
+// OneOfEach returns one object of every kind that an inventory collects. All but the
+// Namespace object are named web. The Namespace precedes the objects in it.
 func OneOfEach(namespace string) []Object {
 	const name = "web"
 	return []Object{

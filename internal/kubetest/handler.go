@@ -126,7 +126,7 @@ func (s *Server) serve(x *exchange) error {
 	if x.Verb == "create" && x.Resource == "serviceaccounts/token" {
 		return s.serveTokenRequest(x)
 	}
-	k := kindAt(x.Group, x.Resource)
+	k := kindForResource(x.Group, x.Resource)
 	if k == nil || !k.namespaced && x.Namespace != "" {
 		return apierrors.NewGenericServerResponse(http.StatusNotFound, x.r.Method, x.groupResource(), "", "", 0, false)
 	}

@@ -18,7 +18,8 @@ type kind struct {
 	namespaced bool
 }
 
-// kinds is independent of [api.KubeKinds], so that tests detect a mistake there.
+// kinds lists the kinds that the test server supports. It is deliberately not derived
+// from [api.KubeKinds], so that tests detect a mistake in that list.
 var kinds = []*kind{
 	{"ConfigMap", "", "configmaps", true},
 	{"Namespace", "", "namespaces", false},
@@ -57,7 +58,7 @@ func kindNamed(name string) *kind {
 	return nil
 }
 
-func kindAt(group, resource string) *kind {
+func kindForResource(group, resource string) *kind {
 	for _, k := range kinds {
 		if k.group == group && k.resource == resource {
 			return k
@@ -66,7 +67,8 @@ func kindAt(group, resource string) *kind {
 	return nil
 }
 
-// ReadRules returns the rules that an agent needs to collect an access tier.
+// ReadRules returns the RBAC rules that an agent needs to collect the resources of
+// the given access tier.
 func ReadRules(tier int) []Rule {
 	rules := []Rule{{
 		APIGroups: []string{""}, Resources: []string{"namespaces"}, Verbs: []string{"get"},

@@ -168,7 +168,7 @@ func (s *Server) SetUnavailable(unavailable bool) {
 // Kubernetes, an open watch is not affected by later changes to tokens or roles.
 func (s *Server) CloseWatches() { s.store.closeWatches() }
 
-// SendBookmarks sends the current resource version to the watches that allow it.
+// SendBookmarks sends the current resource version to the watches that allow bookmarks.
 func (s *Server) SendBookmarks() { s.store.bookmark() }
 
 // Compact discards the history and ends all open watches. Every resource version and

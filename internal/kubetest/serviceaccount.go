@@ -97,8 +97,8 @@ func (a *ServiceAccount) ExpireToken() {
 	delete(a.server.users, a.token)
 }
 
-// Grant binds the account to a ClusterRole with the rules, replacing those of the
-// previous call.
+// Grant binds the service account to a ClusterRole with the given rules. Each call
+// replaces the rules of the previous call.
 func (a *ServiceAccount) Grant(rules ...Rule) {
 	a.server.t.Helper()
 	name := "kubetest:" + a.namespace + ":" + a.name

@@ -65,7 +65,8 @@ type store struct {
 	history   []*record     // ordered by version; a bookmark has no kind
 	changed   chan struct{} // closed and replaced when the history grows
 	closing   chan struct{} // closed and replaced to end all watches
-	lists     map[string]remainder
+
+	lists map[string]remainder // unread parts of paginated lists, by continue token
 }
 
 func newStore() *store {
@@ -241,7 +242,7 @@ func (s *store) list(k *kind) (records []*record, version int) {
 	return records, s.version
 }
 
-// remainder is the part of a list that follows a page.
+// remainder holds the items of a paginated list that have not been returned yet.
 type remainder struct {
 	records []*record
 	version int

@@ -32,7 +32,7 @@ func (s *Server) put(x *exchange, k *kind, mode putMode) (*record, error) {
 		case old == nil:
 			mode = create
 		default:
-			// Server-side apply is approximated: fields are owned at the top level.
+			// Approximate server-side apply by replacing whole top-level fields.
 			maps.Copy(old, o)
 			o = old
 		}

@@ -28,8 +28,8 @@ var (
 // String returns the semantic version without a leading "v". A value that is
 // not a semantic version, such as a commit hash, becomes "0.0.0-dev+<value>".
 func String() string {
-	// This does not use stampPrefix, so that the stamp is its only occurrence in
-	// the agent's binary.
+	// Avoid referring to stampPrefix here, so that the prefix appears in the agent's
+	// binary only as part of the stamp.
 	if parts := strings.Split(stamp, ":"); len(parts) == 3 {
 		return normalize(parts[1])
 	}

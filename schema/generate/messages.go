@@ -58,7 +58,8 @@ func messagesDocument(root string) ([]byte, error) {
 }
 
 // echoOperation returns a path item that both accepts and returns schema, because
-// either the sender or the receiver of a message can be the newer one.
+// either the sender or the receiver of a message can run the newer version, so schema
+// changes must be compatible in both directions.
 func echoOperation(schema object) object {
 	body := content("application/json", schema)
 	return object{{"post", object{

@@ -125,8 +125,9 @@ func (d *docBuilder) agentHeader(name string) object {
 	return parameter("header", name, schema[name])
 }
 
-// structParameters returns the parameters declared by t's field tags. Those of
-// embedded structs become shared components.
+// structParameters returns the parameters declared by t's field tags. The parameters
+// of embedded structs become shared components. embedded is the name under which t is
+// embedded, or "" if t is the top-level struct.
 func (d *docBuilder) structParameters(t reflect.Type, embedded string) (out list) {
 	for field := range t.Fields() {
 		if field.Anonymous && field.Type.Kind() == reflect.Struct {

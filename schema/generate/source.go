@@ -60,7 +60,7 @@ func (s *source) readDeclaration(g *ast.GenDecl) {
 			if g.Tok == token.VAR {
 				s.readEndpoint(spec, comment(spec.Doc, g.Doc))
 			} else {
-				s.readValue(spec)
+				s.readEnumValue(spec)
 			}
 		}
 	}
@@ -114,10 +114,10 @@ func methodOf(e ast.Expr) string {
 	return unquote(e)
 }
 
-// readValue records a declaration such as
+// readEnumValue records a declaration such as
 //
 //	StatusActive NodeStatus = "active" // comment
-func (s *source) readValue(spec *ast.ValueSpec) {
+func (s *source) readEnumValue(spec *ast.ValueSpec) {
 	typ, ok := spec.Type.(*ast.Ident)
 	if !ok || len(spec.Values) != 1 {
 		return

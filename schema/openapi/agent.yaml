@@ -234,8 +234,9 @@ paths:
         - heartbeat
       summary: Reports a node's liveness, capacity and status
       description: Heartbeat reports a node's liveness, capacity and status. Malformed
-        JSON, duplicate names or invalid capacity fields cause a 400. Any other invalid
-        field is dropped and listed in the response's warnings. See PROTOCOL.md, "Heartbeat".
+        JSON, duplicate JSON field names or invalid capacity fields (`cpu_cores`,
+        `mem_bytes` and `disk_bytes`) cause a 400. Any other invalid field is dropped
+        and listed in the response's warnings. See PROTOCOL.md, "Heartbeat".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -505,17 +506,19 @@ paths:
         - config
       summary: Returns the calling node's configuration
       description: GetConfig returns the calling node's configuration. The response
-        is an envelope containing a Config. Each response is signed with a higher
-        seq, so the agent can detect replays. It is available before approval so that
-        waiting nodes receive new server addresses. See PROTOCOL.md, "Configuration".
+        is a signed envelope containing a Config. Each response has a higher sequence
+        number (seq) than the previous one, so the agent can detect replays. Nodes
+        that are awaiting approval may also call this endpoint, so that they receive
+        new server addresses. See PROTOCOL.md, "Configuration".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
         - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: Seq of the last document of this type that the agent accepted.
-            The response has a higher seq even if the server's clock has moved backward.
+          description: Sequence number (seq) of the last document of this type that
+            the agent accepted. The response has a higher seq even if the server's
+            clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -613,10 +616,10 @@ paths:
       summary: Requests permission to run a command that the agent has saved in its
         journal on disk
       description: Ack requests permission to run a command that the agent has saved
-        in its journal on disk. A 200 response grants it for one minute, and the command
-        can no longer expire or be canceled. After any other response the command
-        must not run. Ack is idempotent for the same agent session and for later sessions
-        on the same journal. See PROTOCOL.md, "Acknowledgement".
+        in its journal on disk. A 200 response grants permission for one minute, and
+        the command can no longer expire or be canceled. After any other response
+        the command must not run. Ack is idempotent for the same agent session and
+        for later sessions that use the same journal. See PROTOCOL.md, "Acknowledgement".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -797,8 +800,9 @@ paths:
         - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: Seq of the last document of this type that the agent accepted.
-            The response has a higher seq even if the server's clock has moved backward.
+          description: Sequence number (seq) of the last document of this type that
+            the agent accepted. The response has a higher seq even if the server's
+            clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -904,8 +908,9 @@ paths:
         - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: Seq of the last document of this type that the agent accepted.
-            The response has a higher seq even if the server's clock has moved backward.
+          description: Sequence number (seq) of the last document of this type that
+            the agent accepted. The response has a higher seq even if the server's
+            clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -1009,8 +1014,9 @@ paths:
         - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: Seq of the last document of this type that the agent accepted.
-            The response has a higher seq even if the server's clock has moved backward.
+          description: Sequence number (seq) of the last document of this type that
+            the agent accepted. The response has a higher seq even if the server's
+            clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -1118,8 +1124,9 @@ paths:
         - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: Seq of the last document of this type that the agent accepted.
-            The response has a higher seq even if the server's clock has moved backward.
+          description: Sequence number (seq) of the last document of this type that
+            the agent accepted. The response has a higher seq even if the server's
+            clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -1226,8 +1233,9 @@ paths:
         - $ref: '#/components/parameters/X-Agent-Session'
         - name: after
           in: query
-          description: Seq of the last document of this type that the agent accepted.
-            The response has a higher seq even if the server's clock has moved backward.
+          description: Sequence number (seq) of the last document of this type that
+            the agent accepted. The response has a higher seq even if the server's
+            clock has moved backward.
           schema:
             type: integer
             format: int64
@@ -1757,7 +1765,7 @@ paths:
       responses:
         "200":
           description: 'OK: a temporary file that the server passes between an operator
-            and a node'
+            and a node, such as a database dump that is being imported or exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -1825,7 +1833,7 @@ paths:
       responses:
         "200":
           description: 'OK: a temporary file that the server passes between an operator
-            and a node'
+            and a node, such as a database dump that is being imported or exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2270,7 +2278,7 @@ paths:
       responses:
         "200":
           description: 'OK: a temporary file that the server passes between an operator
-            and a node'
+            and a node, such as a database dump that is being imported or exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2334,7 +2342,7 @@ paths:
       responses:
         "200":
           description: 'OK: a temporary file that the server passes between an operator
-            and a node'
+            and a node, such as a database dump that is being imported or exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2509,7 +2517,7 @@ paths:
               $ref: '#/components/schemas/SnapshotChunk'
       responses:
         "200":
-          description: 'OK: empty'
+          description: 'OK: the empty response to an accepted chunk, commit or delta'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2567,7 +2575,7 @@ paths:
               $ref: '#/components/schemas/CommitSnapshotRequest'
       responses:
         "200":
-          description: 'OK: empty'
+          description: 'OK: the empty response to an accepted chunk, commit or delta'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -2626,7 +2634,7 @@ paths:
               $ref: '#/components/schemas/InventoryDelta'
       responses:
         "200":
-          description: 'OK: empty'
+          description: 'OK: the empty response to an accepted chunk, commit or delta'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3684,8 +3692,8 @@ components:
           type: array
           items:
             type: string
-          description: The agent's capabilities, as in Hello. If they do not include
-            all that the command requires, it is canceled with reason capability_missing.
+          description: The agent's capabilities, as in Hello. If the command requires
+            a capability that is not listed, the command is canceled with reason capability_missing.
     AckResponse:
       description: AckResponse is the confirmation that the calling session may run
         the command.
@@ -3702,8 +3710,9 @@ components:
             key and bound to this command. The agent must not log it.
         secrets:
           $ref: '#/components/schemas/CommandSecrets'
-          description: Sent instead of sealed to a node that has no encryption key,
-            and only over mutual TLS. It never includes secret sets or registry credentials.
+          description: Unencrypted secrets, sent instead of the `sealed` field to
+            a node that has no encryption key, and only over mutual TLS. They never
+            include secret sets or registry credentials.
     Action:
       description: |-
         Action is how an agent should react to an error. Every error response includes one, so agents can handle codes they do not recognize.
@@ -3803,7 +3812,8 @@ components:
           type: object
           additionalProperties:
             $ref: '#/components/schemas/VolumeSpec'
-          description: Named volumes by key.
+          description: Named volumes by key, which is the name that services use to
+            refer to them.
         networks:
           type: object
           additionalProperties:
@@ -3861,7 +3871,8 @@ components:
       properties:
         backup:
           $ref: '#/components/schemas/LocalBackup'
-          description: The requested, safety or final backup. Omitted if none was
+          description: The backup that was requested, or that was taken automatically
+            before a restore or before a database was removed. Omitted if none was
             taken.
         warnings:
           type: array
@@ -3911,7 +3922,8 @@ components:
       properties:
         salt:
           type: string
-          description: Random text that prevents guessing values from the digest.
+          description: Random salt, so that the secret values in this input cannot
+            be guessed from `input_sha256`.
         settings:
           $ref: '#/components/schemas/BuildSettings'
         public_env:
@@ -4016,8 +4028,8 @@ components:
           type: object
           additionalProperties:
             type: string
-          description: Secrets for RUN --mount=type=secret. Each ID maps to a key
-            of secret_files.
+          description: Secrets for RUN --mount=type=secret. Maps each secret ID to
+            a key of the app's secret_files.
         labels:
           type: object
           additionalProperties:
@@ -4075,8 +4087,8 @@ components:
           description: 'Cloud Native Buildpacks builder image. Default: heroku/builder:24.'
     BuildSpec:
       description: BuildSpec describes how to build a service's image. Exactly one
-        of context and git must be set. Nodes that only run the app never receive
-        it. See PROTOCOL.md, "Builds".
+        of context and git must be set. Build settings are sent only to the nodes
+        that build the image. See PROTOCOL.md, "Builds".
       type: object
       properties:
         context:
@@ -4112,8 +4124,8 @@ components:
           type: object
           additionalProperties:
             type: string
-          description: Secrets for RUN --mount=type=secret. Each ID maps to a key
-            of secret_files.
+          description: Secrets for RUN --mount=type=secret. Maps each secret ID to
+            a key of the app's secret_files.
         labels:
           type: object
           additionalProperties:
@@ -4746,18 +4758,20 @@ components:
         routes:
           type: integer
           format: int64
-          description: Changes with the node's routes document. Omitted until ingress
-            is configured on the node or the server is restored from a backup.
+          description: Version of the node's ingress configuration (the routes document).
+            Omitted until ingress is configured on the node or the server is restored
+            from a backup.
         peers:
           type: integer
           format: int64
-          description: Changes with the node's peers document. Omitted until the mesh
-            is configured on the node or the server is restored from a backup.
+          description: Version of the node's mesh configuration (the peers document).
+            Omitted until the mesh is configured on the node or the server is restored
+            from a backup.
         upgrade:
           type: integer
           format: int64
-          description: Changes with the node's upgrade document. Omitted until an
-            upgrade is requested.
+          description: Version of the upgrade document, which names the agent version
+            that the node should run. Omitted until an upgrade is requested.
     CursorsResponse:
       description: CursorsResponse is the node's current cursors. Clients must reuse
         the ETag header rather than compute it, because a newer server may include
@@ -4792,18 +4806,20 @@ components:
         routes:
           type: integer
           format: int64
-          description: Changes with the node's routes document. Omitted until ingress
-            is configured on the node or the server is restored from a backup.
+          description: Version of the node's ingress configuration (the routes document).
+            Omitted until ingress is configured on the node or the server is restored
+            from a backup.
         peers:
           type: integer
           format: int64
-          description: Changes with the node's peers document. Omitted until the mesh
-            is configured on the node or the server is restored from a backup.
+          description: Version of the node's mesh configuration (the peers document).
+            Omitted until the mesh is configured on the node or the server is restored
+            from a backup.
         upgrade:
           type: integer
           format: int64
-          description: Changes with the node's upgrade document. Omitted until an
-            upgrade is requested.
+          description: Version of the upgrade document, which names the agent version
+            that the node should run. Omitted until an upgrade is requested.
     DBBackupPayload:
       description: DBBackupPayload is the payload of a db.backup command.
       type: object
@@ -4840,7 +4856,8 @@ components:
       properties:
         backup:
           $ref: '#/components/schemas/LocalBackup'
-          description: The requested, safety or final backup. Omitted if none was
+          description: The backup that was requested, or that was taken automatically
+            before a restore or before a database was removed. Omitted if none was
             taken.
         warnings:
           type: array
@@ -4902,8 +4919,8 @@ components:
           description: Memory limit of the container.
         require_data:
           type: boolean
-          description: Fails the command instead of replacing lost data with an empty
-            database.
+          description: Fail if the database's data is missing, instead of creating
+            an empty database.
     DBRemovePayload:
       description: DBRemovePayload is the payload of a db.remove command.
       type: object
@@ -5532,8 +5549,9 @@ components:
           type: array
           items:
             type: string
-          description: Optional features that the node currently offers. The same
-            limits apply as for capabilities.
+          description: Optional features that the node currently offers. The server
+            retains the first 32 distinct names of 1 to 40 letters, digits, "-" or
+            "_".
         state:
           $ref: '#/components/schemas/StateHealth'
           description: health of the agent's state directory
@@ -5548,8 +5566,8 @@ components:
           description: State of the WireGuard mesh. Omitted unless the mesh is enabled.
         isolation_error:
           type: string
-          description: Why the node does not offer managed databases. Truncated to
-            4 KiB.
+          description: Why the node cannot isolate networks from each other, and therefore
+            does not offer managed databases. Truncated to 4 KiB.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -5622,7 +5640,8 @@ components:
         applied:
           $ref: '#/components/schemas/JournalProgress'
           description: Progress of the agent's journal (its on-disk record of commands),
-            which lets the server detect a rollback of the node's state.
+            which lets the server detect that the node's state was reverted to an
+            older copy.
         unacked_results:
           type: array
           items:
@@ -5821,7 +5840,7 @@ components:
         - TierTooLow
     IngressReport:
       description: IngressReport is the status of the routes and certificates on a
-        node. It has only settings if ingress is disabled.
+        node. If ingress is disabled, the report contains only the settings.
       type: object
       required:
         - settings
@@ -5831,7 +5850,8 @@ components:
           description: Settings that the node is using, without defaults.
         health:
           $ref: '#/components/schemas/IngressHealth'
-          description: Outcome of applying the settings. Heartbeats repeat it.
+          description: Outcome of applying the settings. The agent also reports it
+            in heartbeats.
         proxy:
           type: string
           description: Version of the caddy binary, or the image reference.
@@ -6031,7 +6051,8 @@ components:
         - completed
         - failed
     InventoryAck:
-      description: InventoryAck is empty.
+      description: InventoryAck is the empty response to an accepted chunk, commit
+        or delta.
       type: object
     InventoryDelta:
       description: InventoryDelta holds up to 500 changes. A resource appears in it
@@ -6583,8 +6604,8 @@ components:
           additionalProperties:
             type: string
             format: date-time
-          description: Timestamp (node clock) of the last line received, by instance
-            ID. Overrides since and tail for those instances.
+          description: Timestamp (node clock) of the last line that the server received,
+            by instance ID. Overrides since and tail for those instances.
         tail:
           type: integer
           description: 'Send only this many of each instance''s most recent lines.
@@ -6768,7 +6789,8 @@ components:
             is not ready.
         settings:
           $ref: '#/components/schemas/MeshSettings'
-          description: Settings that the node is using, without defaults.
+          description: Settings that the node is using. Defaults are not filled in
+            for unset fields.
         address:
           type: string
           description: Mesh address that the node is using, from its peers document,
@@ -6934,10 +6956,10 @@ components:
       description: |-
         MountType is the kind of storage behind a Mount.
 
-        * `volume`: The source is a key of volumes, or empty for an anonymous volume.
-        * `file`: The source is a key of files or a path inside one.
-        * `config`: The source is a key of configs. Always read-only.
-        * `secret`: The source is a key of secret_files. Always read-only.
+        * `volume`: The source is a key of the spec's `volumes`, or empty for an anonymous volume.
+        * `file`: The source is a key of the spec's `files`, or a path inside such a directory.
+        * `config`: The source is a key of the spec's `configs`. Always read-only.
+        * `secret`: The source is a key of the spec's `secret_files`. Always read-only.
         * `bind`: The source is an absolute path on the node. Requires host access.
         * `tmpfs`: An in-memory file system, which has no source.
       type: string
@@ -7227,7 +7249,8 @@ components:
           description: Human-readable explanation of missing lines.
         end:
           type: boolean
-          description: Marks the final batch of a lease without follow.
+          description: Marks the final batch. Used only for a lease whose follow field
+            is false.
     PostLogResponse:
       description: PostLogResponse is empty.
       type: object
@@ -7439,14 +7462,16 @@ components:
           type: string
           format: date-time
           description: The server_time from the response to the last heartbeat that
-            included `hello`, received before the agent inspected its instances. The
-            server ignores apps that have a newer command result.
+            included `hello`. The agent must have received that response before it
+            inspected its instances. The server ignores the reported state of any
+            app that has a command result newer than this time.
         deployments:
           type: array
           items:
             $ref: '#/components/schemas/DeploymentReport'
           maxItems: 500
-          description: Deployments listed in that response's active_deployments.
+          description: The state of the deployments listed in active_deployments of
+            the heartbeat response that as_of refers to.
         unexpected_deployments:
           type: array
           items:
@@ -7690,8 +7715,8 @@ components:
             with the node's public key and bound to the enclosing Envelope.
         mesh:
           $ref: '#/components/schemas/MeshRoutes'
-          description: Present if the node is in the mesh. For a gateway, routes also
-            has the routes of the nodes that it serves.
+          description: Present if the node is in the mesh. For a gateway, the `routes`
+            field also includes the routes of the nodes behind the gateway.
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
@@ -7888,9 +7913,10 @@ components:
           type: array
           items:
             type: string
-          description: Names of up to 8 managed databases to link to. Each sets DATABASE_URL_NAME,
-            and the first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE, PGUSER
-            and PGPASSWORD. These override all other variables.
+          description: Names of up to 8 managed databases to link to. Each sets an
+            environment variable named after the database, such as DATABASE_URL_MY_DB
+            for my-db. The first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE,
+            PGUSER and PGPASSWORD. These override all other variables.
         replicas:
           type: integer
           minimum: 0
@@ -7930,8 +7956,8 @@ components:
         readiness:
           $ref: '#/components/schemas/Readiness'
           description: 'Probe run by the agent. Default: when an instance starts,
-            one of its routed ports, or else of its published TCP ports, must accept
-            a connection.'
+            it must accept a connection on one of the ports that its routes use or,
+            if it has no routes, on one of its published TCP ports.'
         min_ready_s:
           type: integer
           minimum: 0
@@ -8153,7 +8179,7 @@ components:
           type: string
     Transfer:
       description: A Transfer is a temporary file that the server passes between an
-        operator and a node.
+        operator and a node, such as a database dump that is being imported or exported.
       type: object
       required:
         - id
@@ -8395,7 +8421,7 @@ components:
           description: App name.
         volume:
           type: string
-          description: Key as in VolumeStatus.
+          description: Key that identifies the volume within the app. See VolumeStatus.
         backup_id:
           type: string
         live:
@@ -8415,13 +8441,13 @@ components:
           description: App name.
         volume:
           type: string
-          description: Key as in VolumeStatus.
+          description: Key that identifies the volume within the app. See VolumeStatus.
         source:
           $ref: '#/components/schemas/BackupSource'
         safety_backup_id:
           type: string
-          description: Backup to take if the volume exists. If it fails, nothing is
-            replaced.
+          description: ID for a backup of the current contents, which is taken first
+            if the volume exists. If that backup fails, nothing is replaced.
     VolumeSpec:
       description: VolumeSpec declares a named volume. Setting name, external, driver_opts
         or a driver other than local counts as host access, which requires the admin

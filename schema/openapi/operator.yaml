@@ -609,10 +609,10 @@ paths:
         - nodes
       summary: Changes a node's name, labels or availability
       description: UpdateNode changes a node's name, labels or availability. Labels
-        also select secret sets and SSH grants, so changing them or the name requires
-        the admin scope. Apps whose placement names the node stay on it after a rename.
-        The node must be active or awaiting approval. Apps are added and removed in
-        the background.
+        also determine which secret sets and SSH grants the node receives. Changing
+        the labels or the name requires the admin scope. Apps that are placed on the
+        node by name stay on it after a rename. The node must be active or awaiting
+        approval. Apps are added and removed in the background.
       security:
         - operatorToken:
             - deploy
@@ -1131,11 +1131,13 @@ paths:
       operationId: UpdateCluster
       tags:
         - clusters
-      summary: Changes the scope of a cluster's inventory
-      description: UpdateCluster changes the scope of a cluster's inventory. If the
-        scope becomes narrower, the server deletes the resources outside it before
-        responding. It fails with tier_too_low if the tier exceeds the one that the
-        Helm release allows.
+      summary: Changes the scope of a cluster's inventory, which is what the agent
+        collects
+      description: UpdateCluster changes the scope of a cluster's inventory, which
+        is what the agent collects. If the scope becomes narrower, the server deletes
+        its records of the resources outside the scope before responding. The request
+        fails with tier_too_low if the tier exceeds the one that the Helm release
+        allows.
       security:
         - operatorToken:
             - admin
@@ -2149,9 +2151,9 @@ paths:
       description: |-
         GetAppLogs streams an app's logs from the nodes that run it. The server does not store logs, so those of removed instances are unavailable.
 
-        The default format is plain text without terminal escapes. With application/x-ndjson or text/event-stream, each record is an AppLogLine and a keepalive is sent at least every 15 seconds. SSE events are named line or note, and a line's id is its position.
+        The default format is plain text without terminal escapes. With application/x-ndjson or text/event-stream, each record is an AppLogLine and a keepalive is sent at least every 15 seconds. SSE events are named "line" or "note". The id of a line event is its position (INSTANCE@TIME), from which a client can resume.
 
-        A note reports nodes that are offline or do not respond within 20 seconds, and lines dropped for a slow client. A client that stops reading for 10 seconds is disconnected and can resume with after.
+        A note reports nodes that are offline or do not respond within 20 seconds, and lines dropped for a slow client. A client that stops reading for 10 seconds is disconnected and can resume with the after parameter.
       security:
         - operatorToken:
             - read
@@ -4710,7 +4712,8 @@ paths:
               $ref: '#/components/schemas/PutBackupScheduleRequest'
       responses:
         "200":
-          description: 'OK: backs up one subject periodically'
+          description: 'OK: periodically backs up one database, one volume or the
+            server'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -4764,7 +4767,8 @@ paths:
             type: string
       responses:
         "200":
-          description: 'OK: backs up one subject periodically'
+          description: 'OK: periodically backs up one database, one volume or the
+            server'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -6034,9 +6038,9 @@ paths:
         - builds
       summary: Returns up to 1000 lines of a build's log
       description: 'GetBuildLog returns up to 1000 lines of a build''s log. To follow
-        the log, repeat the request with after set to next, and with "Prefer: wait=30",
-        until complete is true. This endpoint requires the deploy scope because a
-        log can contain build arguments.'
+        the log, repeat the request with "Prefer: wait=30" and with `after` set to
+        the previous response''s `next`, until `complete` is true. This endpoint requires
+        the deploy scope because a log can contain build arguments.'
       security:
         - operatorToken:
             - deploy
@@ -7449,9 +7453,9 @@ paths:
       operationId: CreateTransfer
       tags:
         - transfers
-      summary: Starts the upload of a dump to import
-      description: CreateTransfer starts the upload of a dump to import. The transfer
-        is deleted after 24 hours.
+      summary: Starts the upload of a database dump to import
+      description: CreateTransfer starts the upload of a database dump to import.
+        The transfer is deleted after 24 hours.
       security:
         - operatorToken:
             - admin
@@ -7466,7 +7470,8 @@ paths:
       responses:
         "201":
           description: 'Created: a temporary file that the server passes between an
-            operator and a node'
+            operator and a node, such as a database dump that is being imported or
+            exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -7518,7 +7523,7 @@ paths:
       responses:
         "200":
           description: 'OK: a temporary file that the server passes between an operator
-            and a node'
+            and a node, such as a database dump that is being imported or exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -7563,7 +7568,7 @@ paths:
       responses:
         "200":
           description: 'OK: a temporary file that the server passes between an operator
-            and a node'
+            and a node, such as a database dump that is being imported or exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -7634,7 +7639,7 @@ paths:
       responses:
         "200":
           description: 'OK: a temporary file that the server passes between an operator
-            and a node'
+            and a node, such as a database dump that is being imported or exported'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -8167,7 +8172,8 @@ paths:
       summary: Revokes one grant, or all grants for a local user
       description: RevokeGrant revokes one grant, or all grants for a local user.
         Online nodes are notified immediately. An offline node honors the grant until
-        it reconnects, the grant expires, or its access document is 7 days old.
+        it reconnects, the grant expires, or its cached SSH access list is 7 days
+        old.
       security:
         - operatorToken:
             - admin
@@ -9222,7 +9228,7 @@ paths:
 
         With "Accept: application/x-ndjson", it returns one event per line without pagination. With "Accept: text/event-stream", it streams events with their ID as the SSE id and their kind as the SSE event, and honors Last-Event-ID. Live streams start at the current time unless after or since is set, and send a keepalive at least every 15 seconds.
 
-        Events become visible in the order of their IDs, so a client that polls with after misses none.
+        Events become visible in the order of their IDs, so a client that polls with the after parameter does not miss any events.
       security:
         - operatorToken:
             - read
@@ -11947,7 +11953,8 @@ components:
           type: object
           additionalProperties:
             $ref: '#/components/schemas/VolumeSpec'
-          description: Named volumes by key.
+          description: Named volumes by key, which is the name that services use to
+            refer to them.
         networks:
           type: object
           additionalProperties:
@@ -12147,13 +12154,13 @@ components:
           description: Hash of the previous entry. Empty for the first entry.
         hash:
           type: string
-          description: Hex SHA-256 of the fields seq through previous, in order, each
-            formatted as text and followed by a NUL byte.
+          description: Hex SHA-256 of the fields from `seq` to `previous`, in order,
+            each formatted as text and followed by a NUL byte.
         signature:
           type: string
           contentEncoding: base64
-          description: Envelope signature over the hash, with the tag beckon-audit:v1
-            and an empty node ID.
+          description: The server's signature of the hash, computed as for a signed
+            envelope with the tag beckon-audit:v1 and an empty node ID.
         key:
           type: string
           description: ID of the signing key.
@@ -12288,14 +12295,16 @@ components:
       properties:
         backup:
           $ref: '#/components/schemas/LocalBackup'
-          description: The requested, safety or final backup. Omitted if none was
+          description: The backup that was requested, or that was taken automatically
+            before a restore or before a database was removed. Omitted if none was
             taken.
         warnings:
           type: array
           items:
             type: string
     BackupSchedule:
-      description: A BackupSchedule backs up one subject periodically.
+      description: A BackupSchedule periodically backs up one database, one volume
+        or the server.
       type: object
       required:
         - name
@@ -12577,7 +12586,7 @@ components:
         next:
           type: integer
           format: int64
-          description: Value of after for the next request.
+          description: Value of the `after` parameter for the next request.
         complete:
           type: boolean
           description: Whether the build has ended and no lines follow.
@@ -12687,8 +12696,8 @@ components:
           description: Notices, such as a memory limit that the node cannot enforce.
     BuildSpec:
       description: BuildSpec describes how to build a service's image. Exactly one
-        of context and git must be set. Nodes that only run the app never receive
-        it. See PROTOCOL.md, "Builds".
+        of context and git must be set. Build settings are sent only to the nodes
+        that build the image. See PROTOCOL.md, "Builds".
       type: object
       properties:
         context:
@@ -12724,8 +12733,8 @@ components:
           type: object
           additionalProperties:
             type: string
-          description: Secrets for RUN --mount=type=secret. Each ID maps to a key
-            of secret_files.
+          description: Secrets for RUN --mount=type=secret. Maps each secret ID to
+            a key of the app's secret_files.
         labels:
           type: object
           additionalProperties:
@@ -13132,14 +13141,16 @@ components:
           description: As last reported by the agent. Omitted until its first heartbeat.
         max_tier:
           type: integer
-          description: Highest access tier that the Helm release allows (access.tier).
+          description: Highest access tier that the Helm release allows (the Helm
+            value access.tier). The tier determines which kinds of resources the agent
+            may read.
         scope:
           $ref: '#/components/schemas/InventoryScope'
           description: What the agent should collect.
         scope_applied:
           type: boolean
-          description: Whether the agent has confirmed the configuration that contains
-            the scope.
+          description: Whether the agent has confirmed that it applied the current
+            value of scope.
         inventory:
           $ref: '#/components/schemas/InventorySummary'
     ClusterPage:
@@ -14060,7 +14071,8 @@ components:
       properties:
         backup:
           $ref: '#/components/schemas/LocalBackup'
-          description: The requested, safety or final backup. Omitted if none was
+          description: The backup that was requested, or that was taken automatically
+            before a restore or before a database was removed. Omitted if none was
             taken.
         warnings:
           type: array
@@ -14122,8 +14134,8 @@ components:
           description: Memory limit of the container.
         require_data:
           type: boolean
-          description: Fails the command instead of replacing lost data with an empty
-            database.
+          description: Fail if the database's data is missing, instead of creating
+            an empty database.
     DBRemovePayload:
       description: DBRemovePayload is the payload of a db.remove command.
       type: object
@@ -14812,9 +14824,10 @@ components:
           maximum: 60
           description: 'Seconds to hold the test stream open. Default: 20.'
     Difference:
-      description: Difference is an app that is not in its desired state on a node.
-        If app is empty, it concerns a database, the agent's version, the mesh, a
-        Kubernetes cluster's scope or else the node's ingress settings.
+      description: Difference is something on a node that is not in its desired state,
+        usually an app. If the app field is empty, the difference concerns a database,
+        the agent's version, the mesh, the resources collected from a Kubernetes cluster
+        or, if none of these, the node's ingress settings.
       type: object
       required:
         - node_id
@@ -14856,9 +14869,9 @@ components:
           description: The node's mesh settings, address or peers differ.
         scope:
           $ref: '#/components/schemas/InventoryScope'
-          description: Scope with which a Kubernetes cluster resumes collecting. Every
-            active cluster is listed while the fleet is paused, because a restore
-            may have widened its scope.
+          description: Which resources will be collected from a Kubernetes cluster
+            once the fleet is resumed. Every active cluster is listed while the fleet
+            is paused, because a restore may have widened its scope.
     DifferencePage:
       description: Page is one page of a list. It may hold fewer items than the limit
         even when more follow.
@@ -15597,8 +15610,9 @@ components:
           type: array
           items:
             type: string
-          description: Optional features that the node currently offers. The same
-            limits apply as for capabilities.
+          description: Optional features that the node currently offers. The server
+            retains the first 32 distinct names of 1 to 40 letters, digits, "-" or
+            "_".
         state:
           $ref: '#/components/schemas/StateHealth'
           description: health of the agent's state directory
@@ -15613,8 +15627,8 @@ components:
           description: State of the WireGuard mesh. Omitted unless the mesh is enabled.
         isolation_error:
           type: string
-          description: Why the node does not offer managed databases. Truncated to
-            4 KiB.
+          description: Why the node cannot isolate networks from each other, and therefore
+            does not offer managed databases. Truncated to 4 KiB.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
@@ -16078,11 +16092,12 @@ components:
         snapshot_at:
           type: string
           format: date-time
-          description: Time at which the visible snapshot was committed.
+          description: Time at which the server committed the snapshot (a full copy
+            of the inventory) that the API currently serves.
         updated_at:
           type: string
           format: date-time
-          description: Time of the last snapshot or delta.
+          description: Time of the last snapshot or delta (an incremental update).
         deltas:
           type: integer
           format: int64
@@ -16098,7 +16113,8 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/CollectorStatus'
-          description: Every collector, ordered by tier.
+          description: Status of every collector, ordered by access tier. A collector
+            gathers one group of resource kinds, such as workloads.
     JoinToken:
       description: JoinToken is the metadata of a join token, without its secret.
       type: object
@@ -16773,10 +16789,10 @@ components:
       description: |-
         MountType is the kind of storage behind a Mount.
 
-        * `volume`: The source is a key of volumes, or empty for an anonymous volume.
-        * `file`: The source is a key of files or a path inside one.
-        * `config`: The source is a key of configs. Always read-only.
-        * `secret`: The source is a key of secret_files. Always read-only.
+        * `volume`: The source is a key of the spec's `volumes`, or empty for an anonymous volume.
+        * `file`: The source is a key of the spec's `files`, or a path inside such a directory.
+        * `config`: The source is a key of the spec's `configs`. Always read-only.
+        * `secret`: The source is a key of the spec's `secret_files`. Always read-only.
         * `bind`: The source is an absolute path on the node. Requires host access.
         * `tmpfs`: An in-memory file system, which has no source.
       type: string
@@ -17089,7 +17105,7 @@ components:
         applied:
           type: boolean
           description: Whether the node has confirmed its latest settings and peers.
-            Health shows the outcome.
+            The `health` field shows whether applying them succeeded.
         paused:
           type: boolean
           description: The server was restored from a backup. Changed settings are
@@ -17715,7 +17731,7 @@ components:
           type: integer
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
-          description: Policy with its defaults filled in.
+          description: Rollout policy, with defaults filled in.
         restored_revision:
           type: integer
           format: int64
@@ -18204,7 +18220,8 @@ components:
           format: date-time
         created:
           type: boolean
-          description: Omitted if the server already had the file.
+          description: Whether the upload created the file. Omitted if the server
+            already had it.
     PutGitCredentialRequest:
       description: PutGitCredentialRequest carries a password for an HTTP URL or a
         key for an SSH URL.
@@ -19112,8 +19129,9 @@ components:
           description: Name of an uploaded certificate.
         url:
           type: string
-          description: Includes the port if the route's nodes listen on a nonstandard
-            one. If gateways serve the route, their port is used.
+          description: URL of the route. It includes the port if the route's nodes
+            listen on a nonstandard one. If gateways serve the route, it is the gateways'
+            port.
         state:
           $ref: '#/components/schemas/RouteState'
           description: The worst state on any node, or pending if no node serves the
@@ -19676,9 +19694,10 @@ components:
           type: array
           items:
             type: string
-          description: Names of up to 8 managed databases to link to. Each sets DATABASE_URL_NAME,
-            and the first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE, PGUSER
-            and PGPASSWORD. These override all other variables.
+          description: Names of up to 8 managed databases to link to. Each sets an
+            environment variable named after the database, such as DATABASE_URL_MY_DB
+            for my-db. The first also sets DATABASE_URL, PGHOST, PGPORT, PGDATABASE,
+            PGUSER and PGPASSWORD. These override all other variables.
         replicas:
           type: integer
           minimum: 0
@@ -19718,8 +19737,8 @@ components:
         readiness:
           $ref: '#/components/schemas/Readiness'
           description: 'Probe run by the agent. Default: when an instance starts,
-            one of its routed ports, or else of its published TCP ports, must accept
-            a connection.'
+            it must accept a connection on one of the ports that its routes use or,
+            if it has no routes, on one of its published TCP ports.'
         min_ready_s:
           type: integer
           minimum: 0
@@ -20176,8 +20195,8 @@ components:
             stream, long_poll or interval.'
         heartbeat_interval_s:
           type: integer
-          description: Seconds between heartbeats. Unless it is fixed, it grows with
-            the fleet.
+          description: Seconds between heartbeats. It grows with the size of the fleet,
+            unless it is set with --heartbeat-interval.
         awaiting_approval:
           type: integer
           description: Number of nodes awaiting approval.
@@ -20291,7 +20310,7 @@ components:
         - none
     Transfer:
       description: A Transfer is a temporary file that the server passes between an
-        operator and a node.
+        operator and a node, such as a database dump that is being imported or exported.
       type: object
       required:
         - id
@@ -20660,7 +20679,7 @@ components:
           description: App name.
         volume:
           type: string
-          description: Key as in VolumeStatus.
+          description: Key that identifies the volume within the app. See VolumeStatus.
         backup_id:
           type: string
         live:
@@ -20695,13 +20714,13 @@ components:
           description: App name.
         volume:
           type: string
-          description: Key as in VolumeStatus.
+          description: Key that identifies the volume within the app. See VolumeStatus.
         source:
           $ref: '#/components/schemas/BackupSource'
         safety_backup_id:
           type: string
-          description: Backup to take if the volume exists. If it fails, nothing is
-            replaced.
+          description: ID for a backup of the current contents, which is taken first
+            if the volume exists. If that backup fails, nothing is replaced.
     VolumeSpec:
       description: VolumeSpec declares a named volume. Setting name, external, driver_opts
         or a driver other than local counts as host access, which requires the admin
