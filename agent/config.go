@@ -97,7 +97,7 @@ type Config struct {
 
 // Intervals sets the periods of the agent's loops. Zero fields use the defaults.
 type Intervals struct {
-	Resync    time.Duration // between fetches if the server reports no change (default 10m)
+	Resync    time.Duration // between syncs with the server if nothing has changed (default 10m)
 	Observe   time.Duration // between scans of containers and processes (default 30s)
 	Reconcile time.Duration // between comparisons of each app with its desired state (default 2s)
 	Metrics   time.Duration // between usage samples, unless the server sets it

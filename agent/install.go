@@ -107,7 +107,8 @@ func (in *installer) configure(ctx context.Context) error {
 	return dir.SaveIdentity(id)
 }
 
-// currentIdentity is like loadIdentity but changes nothing.
+// currentIdentity returns the node's identity. Unlike [loadIdentity], it does not delete
+// the credentials of a revoked node.
 func currentIdentity(dir *state.Dir) (*state.Identity, error) {
 	revoked, err := dir.Revocation()
 	if err != nil {

@@ -22,8 +22,8 @@ const leaveTimeout = 30 * time.Second
 // ErrStillJoined wraps the reason why [Uninstall] could not leave the fleet.
 var ErrStillJoined = errors.New("could not leave the fleet")
 
-// Uninstall leaves the fleet and removes the service, its settings, the node's
-// credentials and any agent binary that a package manager did not install. It
+// Uninstall leaves the fleet and removes the systemd service, its settings, the
+// node's credentials and any agent binary that a package manager did not install. It
 // requires root and is idempotent. It writes each step to progress, and returns the
 // directories that it has kept because they may hold app data or backups.
 //

@@ -64,7 +64,7 @@ type services struct {
 	ssh     *access.Service
 	appLogs *logs.Service
 	ingress *ingress.Manager
-	docs    docsync.Config
+	docs    docsync.Config // shared by the loops that fetch signed documents from the server
 	routes  *docsync.RoutesSyncer
 }
 

@@ -38,8 +38,9 @@ type Response struct {
 const (
 	accessLogOutbox = "access-uses"
 
-	// dedupWindow is how long further uses of a grant go unrecorded. sshd looks up a
-	// key twice per login, and anyone who knows a public key can trigger lookups.
+	// dedupWindow is the minimum time between two recorded uses of the same grant (an
+	// authorization for one SSH key). sshd looks up a key twice per login, and anyone
+	// who knows a public key can trigger lookups.
 	dedupWindow = time.Minute
 )
 
@@ -59,7 +60,7 @@ type Service struct {
 	useRecorded loop.Signal // notified when a use is journaled
 
 	mu         sync.Mutex
-	current    *snapshot            // nil until a document is loaded or applied
+	current    *snapshot            // nil until an access list is loaded or applied
 	lastUse    map[string]time.Time // by grant ID
 	saveFailed bool
 }
@@ -100,9 +101,9 @@ func (s *Service) Cursor() string {
 	return s.current.cursor()
 }
 
-// Apply verifies an access document, makes it current and returns its cursor. It
-// takes effect even if it cannot be saved. In that case the old snapshot is
-// removed, because it may contain revoked keys.
+// Apply verifies a signed access list, makes it current and returns its cursor. The
+// list takes effect even if it cannot be saved. In that case the old snapshot on disk
+// is removed, because it may contain revoked keys.
 func (s *Service) Apply(e api.Envelope) (cursor string, err error) {
 	next := &snapshot{NodeID: s.cfg.NodeID, Keys: s.cfg.Keys.SigningKeys(), Envelope: e}
 	if err := next.verify(); err != nil {

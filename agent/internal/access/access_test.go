@@ -47,7 +47,7 @@ type staticKeys seal.Keys
 
 func (k staticKeys) SigningKeys() seal.Keys { return seal.Keys(k) }
 
-func signed(t *testing.T, signer seal.Signer, keys ...api.AccessKey) api.Envelope {
+func signAccessDocument(t *testing.T, signer seal.Signer, keys ...api.AccessKey) api.Envelope {
 	t.Helper()
 	now := time.Now()
 	for i := range keys {
@@ -76,7 +76,7 @@ func lookupLines(t *testing.T, s *Service, req Request) []string {
 func TestAuthorizedKeysLines(t *testing.T) {
 	t.Parallel()
 	s, signer := newService(t)
-	cursor, err := s.Apply(signed(t, signer,
+	cursor, err := s.Apply(signAccessDocument(t, signer,
 		api.AccessKey{User: "root"},
 		api.AccessKey{User: "a", Options: []string{"no-pty", `command=say "a, b" \"c"`}},
 		api.AccessKey{User: "a", Options: []string{"cert-authority"}},
@@ -100,12 +100,13 @@ func TestAuthorizedKeysLines(t *testing.T) {
 	}
 }
 
-// The snapshot survives a restart, is rejected if it was modified or belongs to
-// another node, and is removed if it cannot be updated.
+// The snapshot (the copy of the access document on disk) survives a restart, is
+// rejected if it was modified or belongs to another node, and is removed if it cannot
+// be updated.
 func TestSnapshot(t *testing.T) {
 	t.Parallel()
 	s, signer := newService(t)
-	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "root"})); err != nil {
+	if _, err := s.Apply(signAccessDocument(t, signer, api.AccessKey{User: "root"})); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(string(s.cfg.Dir), snapshotFile)
@@ -148,7 +149,7 @@ func TestSnapshot(t *testing.T) {
 	if err := os.WriteFile(string(s.cfg.Dir), nil, 0o600); err != nil { // prevents creating the directory
 		t.Fatal(err)
 	}
-	_, err = s.Apply(signed(t, signer, api.AccessKey{User: "next"}))
+	_, err = s.Apply(signAccessDocument(t, signer, api.AccessKey{User: "next"}))
 	if err != nil || len(lookupLines(t, s, Request{User: "next"})) != 1 {
 		t.Errorf("document was not applied when the snapshot was unwritable: %v", err)
 	}
@@ -162,7 +163,7 @@ func TestSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Apply(signed(t, signer, api.AccessKey{User: "next"})); err != nil {
+	if _, err := s.Apply(signAccessDocument(t, signer, api.AccessKey{User: "next"})); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
@@ -174,7 +175,7 @@ func TestSnapshot(t *testing.T) {
 func TestUsesAreReportedOnce(t *testing.T) {
 	t.Parallel()
 	s, signer := newService(t)
-	e := signed(t, signer, api.AccessKey{User: "root", GrantID: "grant_1"},
+	e := signAccessDocument(t, signer, api.AccessKey{User: "root", GrantID: "grant_1"},
 		api.AccessKey{User: "deploy", GrantID: "grant_2"})
 	for range 3 {
 		if _, err := s.Apply(e); err != nil {

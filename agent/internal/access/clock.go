@@ -21,8 +21,8 @@ func newTimeAnchor(server, localTime time.Time) timeAnchor {
 }
 
 // estimateServerTime estimates the server's time from the local time. The result is never
-// earlier than the anchor plus the uptime elapsed since then, so setting the
-// clock back cannot revive an expired grant.
+// earlier than the anchor's server time plus the uptime elapsed since the anchor was
+// created, so setting the local clock back cannot revive an expired SSH access grant.
 func (anchor timeAnchor) estimateServerTime(localTime time.Time) time.Time {
 	earliest := anchor.Server
 	if boot, up := hostinfo.Uptime(); boot != "" && boot == anchor.Boot {

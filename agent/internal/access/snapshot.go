@@ -21,8 +21,8 @@ import (
 // is not running.
 const snapshotFile = "access.json"
 
-// snapshot is the latest access document together with the data needed to
-// verify it.
+// snapshot is the server's latest signed list of the SSH keys that are authorized
+// on this node (the access document), together with the data needed to verify it.
 type snapshot struct {
 	NodeID   string       `json:"node_id"`
 	Keys     seal.Keys    `json:"signing_keys"`

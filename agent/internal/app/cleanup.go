@@ -61,7 +61,8 @@ func (w *worker) finishDeploy(ctx context.Context, state desired.App) (err error
 			return err
 		}
 	default:
-		// Undo the file changes of every service, including those still running.
+		// The deploy failed, so undo its changes to the mounted files of every service,
+		// including services that are still running.
 		volumes = rev.Volumes
 		for _, slot := range rev.Slots {
 			if slot.Replica > 1 || len(rev.Spec.Files) == 0 {
@@ -75,7 +76,9 @@ func (w *worker) finishDeploy(ctx context.Context, state desired.App) (err error
 			}
 		}
 	}
-	if len(state.Inherited) == 0 { // the files that unmanaged instances use are unknown
+	// Do not prune if the deploy was taking over instances that had no desired state,
+	// because the agent does not know which files those instances use.
+	if len(state.Inherited) == 0 {
 		if err := w.pruneFiles(state.Revisions()...); err != nil {
 			w.reportWarning("app_cleanup_failed", err.Error())
 		}

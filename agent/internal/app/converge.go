@@ -35,7 +35,7 @@ type executor struct {
 	cancel    context.CancelFunc
 	repairing bool // steps are not the result of a command
 
-	running  map[string]plan.Step // by slot name
+	running  map[string]plan.Step // by slot name, which identifies one replica of a service
 	attempts map[stepKey]attempt
 	results  chan stepResult
 }

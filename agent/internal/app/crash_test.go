@@ -60,9 +60,11 @@ func TestCrashAtEveryRuntimeCall(t *testing.T) {
 					withFixture(t, func(f *fixture) {
 						f.deployStack()
 						synctest.Wait()
-						f.engine.with(func() { f.engine.points, f.engine.crashAt, f.engine.crash = 0, point, f.kill })
+						f.engine.withLock(func() {
+							f.engine.points, f.engine.crashAt, f.engine.crash = 0, point, f.kill
+						})
 						tc.run(f)
-						f.engine.with(func() { crashed, f.engine.crashAt = f.ctx.Err() != nil, 0 })
+						f.engine.withLock(func() { crashed, f.engine.crashAt = f.ctx.Err() != nil, 0 })
 						f.restartAgent()
 						time.Sleep(serverDelay)
 						if serverDelay > 0 && f.containers() != stackContainers {

@@ -148,8 +148,8 @@ func (w *worker) rollOut(ctx context.Context) error {
 
 // promote makes the pending revision current. When it is called, every new
 // instance is ready and the old instances of services with the start-first
-// update order are still running. The next observation switches traffic, and then
-// drains and removes them. An error reverts the deploy.
+// update order are still running. The next reconciliation switches traffic, and then
+// drains and removes the old instances. If promote fails, the caller reverts the deploy.
 func (w *worker) promote() error {
 	return w.commit(func(state *desired.App) {
 		state.Aliases = plan.Aliases(*state)
@@ -170,7 +170,7 @@ func (w *worker) revert(cause error) {
 	}
 	w.log.Warn("deploy failed", "err", failure.Message)
 	w.commitBestEffort(func(state *desired.App) { state.Pending, state.Failure = nil, failure })
-	w.observer.restartTimeouts()
+	w.observer.resetReadinessTimeouts()
 }
 
 // abortPending reverts an interrupted deploy whose command did not resume.
@@ -247,7 +247,7 @@ func (w *worker) restore(ctx context.Context, failure desired.Failure, cause err
 	case len(state.Inherited) > 0:
 		message += "; the unmanaged instances were retained"
 	}
-	if !w.commitBestEffort(func(*desired.App) {}) {
+	if !w.commitBestEffort(func(*desired.App) {}) { // retries saving any unsaved state
 		message += "; the rollback could not be saved, so restarting the agent may resume the deploy"
 	}
 	return errors.New(withLogs(message, failure.Logs))

@@ -16,6 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// These tests write an instance as SERVICE.REPLICA@REVISION, such as web.1@3. In a list
+// of containers, parentheses mean that the instance is not running.
+
 func TestDeployReplacesOnlyChangedServices(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		start := time.Now()
@@ -40,7 +43,7 @@ func TestDeployReplacesOnlyChangedServices(t *testing.T) {
 	})
 }
 
-func TestChangedNodeValueReplacesOnlyItsService(t *testing.T) {
+func TestNodeLabelChangeReplacesOnlyServiceThatUsesIt(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		spec := editService(stack(), "web", func(s *api.Service) { s.NodeEnv = map[string]string{"SITE": "labels.site"} })
 		deploy := func(id, site string) {
@@ -60,7 +63,7 @@ func TestChangedNodeValueReplacesOnlyItsService(t *testing.T) {
 	})
 }
 
-func TestStartFirst(t *testing.T) {
+func TestStartFirstStartsNewInstanceBeforeStoppingOld(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.must(f.deploy(1, webOnlySpec(api.Service{Image: "a"})))
 		f.must(f.deploy(2, webOnlySpec(api.Service{Image: "b", UpdateOrder: api.StartFirst})))
@@ -132,7 +135,7 @@ func TestDeployWaitsForSlowServices(t *testing.T) {
 			withFixture(t, func(f *fixture) {
 				for delay, change := range tc.changes {
 					time.AfterFunc(delay, func() {
-						f.engine.each("web", func(i *fakeInstance) { maps.Copy(i.config.Env, change) })
+						f.engine.forEachInstance("web", func(i *fakeInstance) { maps.Copy(i.config.Env, change) })
 					})
 				}
 				tc.web.Image = "web"
@@ -143,10 +146,10 @@ func TestDeployWaitsForSlowServices(t *testing.T) {
 	}
 }
 
-func TestFailedRestoreIsReported(t *testing.T) {
+func TestFailureToRestorePreviousRevisionIsReported(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.engine.each("web", func(i *fakeInstance) { i.config.Env["CLOSED"] = "1" })
+		f.engine.forEachInstance("web", func(i *fakeInstance) { i.config.Env["CLOSED"] = "1" })
 		_, err := f.deploy(2, stack("web.CLOSED=2"))
 		f.wantText(err, "failed to restore revision 1: web.1: not ready")
 		f.wantState(api.DeploymentDegraded)
@@ -180,7 +183,7 @@ func TestUnchangedServiceThatExitsDuringDeployIsStarted(t *testing.T) {
 		f.deployStack()
 		time.AfterFunc(time.Second, func() {
 			f.wantText(f.Observe().Progress, "dep_2 starting db: waiting for the health check")
-			f.engine.each("web", func(i *fakeInstance) { i.exit(1) })
+			f.engine.forEachInstance("web", func(i *fakeInstance) { i.exit(1) })
 		})
 		f.must(f.deploy(2, stack("db.V=2")))
 		f.wantChanges("stop db.1@1, start db.1@2, start web.1@1")
@@ -196,7 +199,7 @@ func TestSecretsAreInjectedAndMasked(t *testing.T) {
 				{Name: "a", Values: map[string]string{"KEY": "a"}},
 			}
 			f.must(f.deploy(int64(i+1), spec))
-			f.engine.each("", func(inst *fakeInstance) {
+			f.engine.forEachInstance("", func(inst *fakeInstance) {
 				if got := inst.config.Env["KEY"]; (got == value) != (inst.Service == "web") {
 					t.Errorf("%s has KEY=%q", inst.label(), got)
 				}
@@ -217,8 +220,10 @@ func TestSecretsAreInjectedAndMasked(t *testing.T) {
 func TestEngineOutageDuringDeploy(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		outage := func(length time.Duration) {
-			time.AfterFunc(time.Second, func() { f.engine.with(func() { f.engine.down = workload.ErrUnavailable }) })
-			time.AfterFunc(length, func() { f.engine.with(func() { f.engine.down = nil }) })
+			time.AfterFunc(time.Second, func() {
+				f.engine.withLock(func() { f.engine.down = workload.ErrUnavailable })
+			})
+			time.AfterFunc(length, func() { f.engine.withLock(func() { f.engine.down = nil }) })
 		}
 		outage(20 * time.Second)
 		f.deployStack()
@@ -236,7 +241,7 @@ func TestEngineOutageDuringDeploy(t *testing.T) {
 func TestProcessAppsDoNotNeedDocker(t *testing.T) {
 	for _, hang := range []string{"", "*"} {
 		withFixture(t, func(f *fixture) {
-			f.engine.with(func() { f.engine.down, f.engine.hang = docker.Absent, hang })
+			f.engine.withLock(func() { f.engine.down, f.engine.hang = docker.Absent, hang })
 			f.must(f.deploy(1, webOnlySpec(api.Service{Archive: f.archiveRef(), Command: []string{"./run"}})))
 			f.wantState(api.DeploymentRunning)
 			f.must(f.Remove(f.ctx, api.RemovePayload{App: "shop"}))
@@ -272,7 +277,7 @@ func TestImagesOfRecentAndCurrentRevisionsAreRetained(t *testing.T) {
 			f.wantText(err, "restored revision 1")
 		}
 		synctest.Wait()
-		f.engine.with(func() {
+		f.engine.withLock(func() {
 			if images := f.engine.images; len(images) != 11 || images["v2"] {
 				t.Errorf("images = %v, want all but v2", images)
 			}
@@ -316,7 +321,7 @@ func TestUpdateKeepsServicesStopped(t *testing.T) {
 	})
 }
 
-func TestPortClashFailsBeforeAnyChange(t *testing.T) {
+func TestPortConflictFailsBeforeAnyChange(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

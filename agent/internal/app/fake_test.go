@@ -22,8 +22,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// fakeRuntime simulates an engine in fake time. These environment variables
-// script an instance:
+// fakeRuntime simulates a container engine in fake time. These environment
+// variables control the behavior of an instance:
 //
 //	EXIT     exit with this code after LIFE (default 1s)
 //	HEALTH   health check result, two seconds after the start
@@ -43,7 +43,7 @@ type fakeRuntime struct {
 	down      error  // returned by every call
 	hang      string // name of a call that blocks, or "*"
 	points    int    // crash points passed: one before and one after each call
-	crashAt   int
+	crashAt   int    // call crash when points reaches this value
 	crash     func()
 }
 
@@ -87,8 +87,9 @@ func (i *fakeInstance) advance() {
 	}
 }
 
-// with locks the runtime, advances its instances to the current time and calls fn.
-func (r *fakeRuntime) with(fn func()) {
+// withLock locks the runtime, advances its instances to the current time and calls
+// fn.
+func (r *fakeRuntime) withLock(fn func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, inst := range r.instances {
@@ -97,9 +98,10 @@ func (r *fakeRuntime) with(fn func()) {
 	fn()
 }
 
-// each calls fn for the instances of a service, or for all instances if service is empty.
-func (r *fakeRuntime) each(service string, fn func(*fakeInstance)) {
-	r.with(func() {
+// forEachInstance calls fn for the instances of a service, or for all instances if
+// service is empty.
+func (r *fakeRuntime) forEachInstance(service string, fn func(*fakeInstance)) {
+	r.withLock(func() {
 		for _, inst := range r.instances {
 			if service == "" || inst.Service == service {
 				fn(inst)
@@ -110,7 +112,7 @@ func (r *fakeRuntime) each(service string, fn func(*fakeInstance)) {
 
 func (r *fakeRuntime) call(ctx context.Context, name string, fn func() error) (err error) {
 	var hang bool
-	if r.with(func() { hang = r.hang == name || r.hang == "*" }); hang {
+	if r.withLock(func() { hang = r.hang == name || r.hang == "*" }); hang {
 		<-ctx.Done()
 	}
 	crashPoint := func() error {
@@ -119,7 +121,7 @@ func (r *fakeRuntime) call(ctx context.Context, name string, fn func() error) (e
 		}
 		return cmp.Or(ctx.Err(), r.down)
 	}
-	r.with(func() {
+	r.withLock(func() {
 		if err = crashPoint(); err == nil {
 			err = fn()
 			err = cmp.Or(crashPoint(), err)

@@ -168,7 +168,7 @@ func (f *fixture) wantEvents(kind string, want int) {
 // parentheses.
 func (f *fixture) containers() string {
 	var labels []string
-	f.engine.each("", func(i *fakeInstance) {
+	f.engine.forEachInstance("", func(i *fakeInstance) {
 		if i.up() {
 			labels = append(labels, i.label())
 		} else {
@@ -188,7 +188,7 @@ func (f *fixture) wantContainers(want string) {
 
 // takeChanges returns the starts and stops since its last call.
 func (f *fixture) takeChanges() (changes string) {
-	f.engine.with(func() { changes, f.engine.changes = strings.Join(f.engine.changes, ", "), nil })
+	f.engine.withLock(func() { changes, f.engine.changes = strings.Join(f.engine.changes, ", "), nil })
 	return changes
 }
 
@@ -211,7 +211,7 @@ func (f *fixture) wantState(want api.DeploymentState, message ...string) {
 }
 
 func (f *fixture) deleteContainer(service string) {
-	f.engine.each(service, func(i *fakeInstance) { delete(f.engine.instances, i.ID) })
+	f.engine.forEachInstance(service, func(i *fakeInstance) { delete(f.engine.instances, i.ID) })
 }
 
 // deployStack deploys stack() as revision 1.

@@ -39,9 +39,9 @@ func (m *Manager) ProbeRestart(context.Context, api.ServicesPayload) (api.Deploy
 	return api.DeploymentReport{}, "", nil
 }
 
-// Stop stops the selected services, dependents first, until they are started or
-// deployed again. It also works for unmanaged instances, for which the agent has
-// no desired state.
+// Stop stops the selected services, dependents first. They stay stopped until they
+// are started or deployed again. Stop also works for unmanaged instances, for which
+// the agent has no desired state.
 func (m *Manager) Stop(ctx context.Context, p api.ServicesPayload) (api.DeploymentReport, error) {
 	return runCommand(ctx, m.worker(p.App), "stop", func(w *worker) (api.DeploymentReport, error) {
 		w.abortPending()
@@ -169,7 +169,7 @@ func markStopped(rev *desired.Revision, services []string) {
 }
 
 func (w *worker) stopUnmanaged(ctx context.Context, names []string) (none api.DeploymentReport, err error) {
-	if w.state().Managed() { // finish undoing a first deploy
+	if w.state().Managed() { // the app's first deploy is still being rolled back; finish that
 		if err := w.converge(ctx, nil); err != nil {
 			return none, err
 		}

@@ -26,7 +26,9 @@ func TestCommandsOnMissingAppsAndServices(t *testing.T) {
 func TestStartRerunsANamedJobAndReportsItsFailure(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.engine.each("job", func(i *fakeInstance) { i.config.Env = map[string]string{"EXIT": "2", "LOG": "oops"} })
+		f.engine.forEachInstance("job", func(i *fakeInstance) {
+			i.config.Env = map[string]string{"EXIT": "2", "LOG": "oops"}
+		})
 		_, err := f.Start(f.command("start"), servicesPayload("job"))
 		f.wantText(err, "exited with code 2", "oops")
 		f.wantChanges("start job.1@1")

@@ -87,8 +87,8 @@ type Manager struct {
 	workerAdded loop.Signal
 	pruneWanted loop.Signal
 
-	// generation counts finished operations. A scan that began in an earlier
-	// generation may not reflect them.
+	// generation is incremented whenever an operation finishes. If it has changed since
+	// a scan began, the result of that scan may be out of date.
 	generation atomic.Int64
 	deploying  atomic.Int64 // deploys in progress, whose images must not be pruned
 	portsMu    sync.Mutex   // held from choosing ports until they are stored

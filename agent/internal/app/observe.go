@@ -21,9 +21,10 @@ const (
 	minStableUptime = 10 * time.Second
 	// maxCrashLoopPeriod is the longest time between the crashes of a crash loop.
 	maxCrashLoopPeriod = time.Minute
-	// exitSettleTime delays storing the exit of a service, because it may turn out
-	// to be part of an engine shutdown, during which the engine still responds.
-	// It exceeds the 90 seconds that systemd allows for stopping a unit.
+	// exitSettleTime is how long to wait before recording that a service completed
+	// or crashed. The exit may instead be part of a shutdown of the container
+	// engine, which still responds to requests while it shuts down.
+	// The delay exceeds the 90 seconds that systemd allows for stopping a unit.
 	exitSettleTime = 2 * time.Minute
 )
 
@@ -33,8 +34,8 @@ type observer struct {
 	cfg          Config
 	probeChanged loop.Signal
 	histories    map[string]*history // by instance ID
-	bootID       string
-	bootIDValid  bool
+	bootID       string              // changes when the machine or the container engine restarts
+	bootIDValid  bool                // if false, the next observation reads bootID again
 }
 
 // history holds the state that an observer tracks for one instance across observations.
@@ -67,8 +68,8 @@ func (o *observer) reset() {
 	clear(o.histories)
 }
 
-// restartTimeouts gives every instance its full time to become ready.
-func (o *observer) restartTimeouts() {
+// resetReadinessTimeouts restarts the time that each instance has to become ready.
+func (o *observer) resetReadinessTimeouts() {
 	o.bootIDValid = false
 	for _, h := range o.histories {
 		h.notReadySince = time.Now()
@@ -94,8 +95,8 @@ func (w *worker) observe(ctx context.Context) (plan.Observed, error) {
 			delete(o.histories, id)
 		}
 	}
-	// The boot ID is read after the list, so it reflects any restart that made an
-	// instance exit.
+	// The boot ID is read after listing the instances, so that it reflects any restart
+	// of the machine or container engine that made an instance exit.
 	if rev := state.Target(); rev != nil && !o.bootIDValid {
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 		defer cancel()
@@ -134,7 +135,7 @@ func (o *observer) track(state desired.App, inst workload.Instance) plan.Instanc
 		}
 	}
 	if h.health == api.HealthStarting && inst.Health == api.Healthy && inst.Restarts == 0 {
-		h.notReadySince = time.Now() // a slow health check must not use up the probe's time
+		h.notReadySince = time.Now() // restart the readiness timeout, in case the health check was slow
 	}
 	h.health = inst.Health
 	// The exit may be part of an engine restart that is over before the next

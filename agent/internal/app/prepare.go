@@ -55,7 +55,8 @@ func (w *worker) prepare(ctx context.Context, rev *desired.Revision, p api.Deplo
 
 // resolveImages pulls the images of all services and pins them in rev.
 func (w *worker) resolveImages(ctx context.Context, rev *desired.Revision, p api.DeployPayload) error {
-	// Services with the same request share the result, even if the tag moves.
+	// Services that request the same image share one pull, so they get the same image
+	// even if the tag is moved during the deploy.
 	var requests []docker.ImageRequest
 	var services [][]string // the services that share each request
 	for _, service := range rev.Spec.ServiceNames() {
@@ -101,7 +102,8 @@ func (w *worker) imageRequest(rev *desired.Revision, name string, pin api.NodeIm
 	}
 }
 
-// begin stages a revision's files, assigns its ports and makes it pending.
+// begin stages a revision's files, assigns its ports and stores it as the app's
+// pending revision, which is the one being deployed.
 func (w *worker) begin(ctx context.Context, rev *desired.Revision, p api.DeployPayload) error {
 	lost, err := w.lostVolumes(ctx, w.state().Current)
 	if err != nil {
@@ -140,7 +142,7 @@ func (w *worker) begin(ctx context.Context, rev *desired.Revision, p api.DeployP
 		if unchanged := current.Slot(slot.Identity()); unchanged != nil {
 			*slot = *unchanged
 		} else if rev.Spec.IsJob(slot.Service) && inst.State == workload.Exited && inst.Exit != nil {
-			slot.Completed = inst.Exit.Code == 0 && current == nil // it ran before the agent lost its state
+			slot.Completed = inst.Exit.Code == 0 && current == nil // the job ran before the agent lost its state
 		}
 		slot.Stopped = p.KeepStopped && isStopped(current, slot.Service)
 		if len(lost) > 0 {

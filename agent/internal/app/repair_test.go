@@ -17,7 +17,7 @@ func TestDeletedContainersAndImagesAreRecreated(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
 		synctest.Wait()
-		f.engine.with(func() { clear(f.engine.instances); clear(f.engine.images) })
+		f.engine.withLock(func() { clear(f.engine.instances); clear(f.engine.images) })
 		time.Sleep(7 * time.Second)
 		f.wantChanges("start db.1@1, start web.1@1")
 		f.wantState(api.DeploymentRunning)
@@ -29,7 +29,7 @@ func TestRebootStartsServicesUnlessTheyHadCrashed(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		reboot := func() {
 			f.shutDown()
-			f.engine.each("", func(i *fakeInstance) {
+			f.engine.forEachInstance("", func(i *fakeInstance) {
 				if f.engine.boots++; i.up() {
 					i.exit(0)
 				}
@@ -41,7 +41,7 @@ func TestRebootStartsServicesUnlessTheyHadCrashed(t *testing.T) {
 		reboot()
 		f.wantChanges("start db.1@1, start web.1@1")
 
-		f.engine.each("web", func(i *fakeInstance) { i.exit(9) })
+		f.engine.forEachInstance("web", func(i *fakeInstance) { i.exit(9) })
 		time.Sleep(exitSettleTime + time.Minute)
 		reboot()
 		f.wantChanges("start db.1@1")
@@ -58,7 +58,7 @@ func TestRebootStartsServicesUnlessTheyHadCrashed(t *testing.T) {
 func TestLostVolumeIsNotSilentlyReplaced(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.engine.with(func() { clear(f.engine.volumes) })
+		f.engine.withLock(func() { clear(f.engine.volumes) })
 		f.deleteContainer("db")
 		time.Sleep(10 * time.Minute)
 		f.wantState(api.DeploymentDegraded, "volume data no longer exists")
@@ -108,7 +108,7 @@ func TestRepairsBackOff(t *testing.T) {
 func TestCommandInterruptsHangingRepair(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.engine.with(func() { f.engine.hang = "pull" })
+		f.engine.withLock(func() { f.engine.hang = "pull" })
 		f.deleteContainer("web")
 		time.Sleep(time.Minute)
 		f.wantState(api.DeploymentDegraded, "web.1: instance does not exist")
@@ -128,14 +128,16 @@ func TestSidecarFollowsItsNamespaceOwner(t *testing.T) {
 		f.must(f.Restart(f.command("restart"), servicesPayload("web")))
 		f.wantChanges("stop web.1@1, start web.1@1, stop side.1@1, start side.1@1")
 
-		f.engine.each("web", func(i *fakeInstance) { i.exit(1); i.State = workload.Restarting })
+		f.engine.forEachInstance("web", func(i *fakeInstance) { i.exit(1); i.State = workload.Restarting })
 		time.Sleep(time.Minute)
 		f.wantChanges("stop side.1@1, start side.1@1")
 
 		f.deleteContainer("web")
 		time.Sleep(10 * time.Second)
 		f.wantState(api.DeploymentRunning)
-		f.engine.each("side", func(i *fakeInstance) { f.wantText(i.config.Container.NetworkMode, "container:web3") })
+		f.engine.forEachInstance("side", func(i *fakeInstance) {
+			f.wantText(i.config.Container.NetworkMode, "container:web3")
+		})
 	})
 }
 
@@ -143,7 +145,7 @@ func TestHealthChangesDegradeTheApp(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.must(f.deploy(1, editService(stack(), "web", func(s *api.Service) { s.Readiness = &api.Readiness{Port: 80} })))
 		set := func(service, name, value string) {
-			f.engine.each(service, func(i *fakeInstance) { i.config.Env[name] = value })
+			f.engine.forEachInstance(service, func(i *fakeInstance) { i.config.Env[name] = value })
 			time.Sleep(20 * time.Second)
 		}
 		set("web", "CLOSED", "1")
@@ -220,9 +222,9 @@ func TestLostStateLeavesInstancesUnmanaged(t *testing.T) {
 func TestQuickEngineRestartStartsExitedServices(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.deployStack()
-		f.engine.each("web", func(i *fakeInstance) { i.exit(143) })
+		f.engine.forEachInstance("web", func(i *fakeInstance) { i.exit(143) })
 		time.Sleep(30 * time.Second)
-		f.engine.each("web", func(*fakeInstance) { f.engine.boots++ })
+		f.engine.forEachInstance("web", func(*fakeInstance) { f.engine.boots++ })
 		time.Sleep(time.Minute)
 		f.wantChanges("start web.1@1")
 	})

@@ -80,6 +80,8 @@ func (m *Manager) Observe() Observation {
 	return o
 }
 
+// deployments returns an entry for the app's current revision and one for its pending
+// revision, if they exist. See [Observation.Deployments].
 func (w *worker) deployments(state desired.App) (all []api.UnexpectedDeployment) {
 	s := w.snapshot.Load()
 	for _, rev := range state.Revisions() {

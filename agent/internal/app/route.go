@@ -18,8 +18,10 @@ import (
 )
 
 const (
-	// Default drain timeouts. The in-place timeout is shorter because no
-	// replacement is serving yet, so new requests wait during the drain.
+	// Default drain timeouts. The first applies to an instance that the current
+	// revision no longer includes. The second applies otherwise, as in a stop-first
+	// update. It is shorter because no replacement is serving yet, so new requests
+	// wait during the drain.
 	replacedDrainTimeout = 30 * time.Second
 	inPlaceDrainTimeout  = 5 * time.Second
 	// routableTimeout is how long a ready revision waits for its routed ports to open
@@ -27,8 +29,9 @@ const (
 	routableTimeout = 10 * time.Second
 )
 
-// Ingress sends requests to instances. The ingress package implements and
-// documents it. Only SetRoutes is called while it is disabled.
+// Ingress controls the reverse proxy that routes HTTP requests to instances. The
+// ingress package implements and documents the methods. While Enabled returns false,
+// the only other method that is called is SetRoutes.
 type Ingress interface {
 	Enabled() bool
 	SetRoutes(app string, routes []api.AppRoute, aliases ...upstream.Backend)
@@ -43,10 +46,11 @@ type routing struct {
 	mu        sync.Mutex // held from reading the desired state until traffic has switched
 	observed  plan.Observed
 	endpoints map[endpointKey]upstream.Endpoint
-	failing   bool // the last switch failed
+	failing   bool // the last switchTraffic call in updateTraffic failed
 }
 
-// An endpointKey changes whenever the address of a port may have changed.
+// An endpointKey is the cache key for the address of an instance's port. It changes
+// when the instance restarts or its IP addresses change.
 type endpointKey struct {
 	runID, addresses string
 	port             int
@@ -63,6 +67,8 @@ func (w *worker) backend(p desired.ServicePort) upstream.Backend {
 	return upstream.Backend{App: w.name, Service: p.Service, Port: p.Port}
 }
 
+// aliasBackends returns the backends that the app's routes no longer use, but that
+// mesh gateways may still send requests to. See [desired.Alias].
 func (w *worker) aliasBackends() (backends []upstream.Backend) {
 	for _, alias := range w.state().Aliases {
 		backends = append(backends, w.backend(alias.From))
@@ -70,7 +76,8 @@ func (w *worker) aliasBackends() (backends []upstream.Backend) {
 	return backends
 }
 
-// updateTraffic switches traffic according to a new observation.
+// updateTraffic records the latest observed state of the app's instances and updates
+// the proxy's routes and endpoints to match.
 func (w *worker) updateTraffic(ctx context.Context, observed plan.Observed) {
 	r := &w.routing
 	r.mu.Lock()
@@ -180,7 +187,8 @@ func (w *worker) checkRoutable(ctx context.Context, rev *desired.Revision) error
 	defer w.routing.mu.Unlock()
 	for _, slot := range rev.Slots {
 		inst, _ := w.routing.observed.Find(slot)
-		for _, port := range rev.Spec.Services[slot.Service].RoutedPorts() { // the probe may check another port
+		// The readiness probe may have checked a different port than the routed ones.
+		for _, port := range rev.Spec.Services[slot.Service].RoutedPorts() {
 			if slot.Stopped {
 				break
 			}

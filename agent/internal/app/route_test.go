@@ -16,7 +16,12 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// fakeIngress appends traffic switches and drains to engine.changes.
+// fakeIngress is a fake reverse proxy. It appends these entries to engine.changes:
+//
+//	serve CONTAINER          requests now go to the container
+//	wait                     requests are held until a container is ready
+//	reject                   requests fail, because no container is available
+//	drain CONTAINER TIMEOUT  the agent waited for the container's requests to finish
 type fakeIngress struct {
 	enabled atomic.Bool
 	engine  *fakeRuntime // its lock guards the fields below
@@ -36,7 +41,7 @@ func (*fakeIngress) Apply(context.Context, string) []string                { ret
 func (i *fakeIngress) SetPools(
 	_ context.Context, _ string, pools map[upstream.Backend]upstream.Pool, _ []string,
 ) (err error) {
-	i.engine.with(func() {
+	i.engine.withLock(func() {
 		err, i.pools = i.err, pools
 		for _, pool := range pools {
 			target := map[bool]string{true: "wait", false: "reject"}[pool.Starting]
@@ -52,12 +57,15 @@ func (i *fakeIngress) SetPools(
 }
 
 func (i *fakeIngress) Drain(_ context.Context, _, id string, timeout time.Duration) int {
-	i.engine.with(func() {
+	i.engine.withLock(func() {
 		i.engine.changes = append(i.engine.changes, fmt.Sprint("drain ", i.engine.instances[id].label(), " ", timeout))
 	})
 	return 0
 }
 
+// routedService returns a service that has a route and sets the environment variable
+// named env. Changing env forces a new container, and "CLOSED" makes the fake container
+// refuse connections.
 func routedService(env string) api.Service {
 	return api.Service{Image: "web", Env: map[string]string{env: "1"}, Routes: []api.Route{{Host: "a.test", Port: 80}}}
 }
@@ -71,7 +79,7 @@ func withRoutedApp(t *testing.T, test func(*fixture)) {
 	})
 }
 
-func TestStartFirstSwitchesBeforeStopping(t *testing.T) {
+func TestStartFirstSwitchesTrafficBeforeStoppingOldInstance(t *testing.T) {
 	withRoutedApp(t, func(f *fixture) {
 		f.must(f.deploy(2, webOnlySpec(routedService("B"))))
 		f.wantChanges("start web.1@2, serve web.1@2, drain web.1@1 30s, stop web.1@1")
@@ -83,12 +91,12 @@ func TestStartFirstSwitchesBeforeStopping(t *testing.T) {
 	})
 }
 
-func TestRenamedServiceKeepsItsOldBackend(t *testing.T) {
+func TestOldBackendPointsToRenamedService(t *testing.T) {
 	withRoutedApp(t, func(f *fixture) {
 		f.must(f.deploy(2, api.AppSpec{Services: map[string]api.Service{"front": routedService("A")}}))
 		f.restartAgent()
 		f.wantState(api.DeploymentRunning)
-		f.engine.with(func() {
+		f.engine.withLock(func() {
 			endpoints := f.ingress.pools[upstream.Backend{App: "shop", Service: "web", Port: 80}].Endpoints
 			if len(endpoints) != 1 || f.engine.instances[endpoints[0].InstanceID].label() != "front.1@2" {
 				t.Errorf("endpoints of web = %v, want front.1@2", endpoints)
@@ -121,7 +129,7 @@ func TestUnhealthyInstanceStaysOutOfRotationDuringDeploy(t *testing.T) {
 		service := routedService("A")
 		service.Readiness = &api.Readiness{}
 		f.must(f.deploy(2, webOnlySpec(service)))
-		f.engine.each("web", func(i *fakeInstance) { i.config.Env = map[string]string{"CLOSED": "1"} })
+		f.engine.forEachInstance("web", func(i *fakeInstance) { i.config.Env = map[string]string{"CLOSED": "1"} })
 		time.Sleep(time.Minute)
 		f.wantChanges("reject")
 		f.must(f.deploy(3, webOnlySpec(routedService("B"))))
@@ -141,13 +149,13 @@ func TestImageVolumeForcesStopFirst(t *testing.T) {
 
 func TestOldInstanceRunsUntilTrafficHasSwitched(t *testing.T) {
 	withRoutedApp(t, func(f *fixture) {
-		f.engine.with(func() { f.ingress.err = errors.New("disk full") })
+		f.engine.withLock(func() { f.ingress.err = errors.New("disk full") })
 		res, err := f.deploy(2, webOnlySpec(routedService("B")))
 		f.must(nil, err)
 		f.wantText(res.Warnings, "switch traffic: disk full")
 		f.wantChanges("start web.1@2")
 		f.wantEvents("app_routing_failed", 1)
-		f.engine.with(func() { f.ingress.err = nil })
+		f.engine.withLock(func() { f.ingress.err = nil })
 		time.Sleep(time.Minute)
 		f.wantChanges("serve web.1@2, drain web.1@1 30s, stop web.1@1")
 	})

@@ -20,7 +20,8 @@ const (
 	measureInterval = 10 * time.Minute
 )
 
-// A runtimeScanner periodically scans one runtime, so that reports never wait for it.
+// A runtimeScanner periodically lists the instances and volumes of one runtime in the
+// background, so that building a report for the server never blocks on the runtime.
 type runtimeScanner struct {
 	m             *Manager
 	runtime       api.Runtime
@@ -33,9 +34,9 @@ type runtimeScanner struct {
 // A scan is a snapshot of a runtime's instances and volumes. If err is set, both
 // lists are from the last successful scan.
 type scan struct {
-	done       bool // false before the first scan
-	listed     bool // the lists have been read at least once
-	generation int64
+	done       bool  // false before the first scan
+	listed     bool  // the lists have been read at least once
+	generation int64 // Manager.generation when the last successful scan began
 	info       workload.Info
 	instances  []workload.Instance
 	volumes    []api.VolumeStatus

@@ -17,7 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
 
-// execute performs one step.
+// execute performs one step of a plan: it creates, starts, stops or removes an instance.
 func (w *worker) execute(ctx context.Context, step plan.Step, observed plan.Observed) (err error) {
 	defer func() { // steps run outside the dispatcher's panic handler
 		if p := recover(); p != nil {
@@ -87,7 +87,9 @@ func (w *worker) openArchive(ctx context.Context, rev *desired.Revision, a api.A
 	return w.m.cfg.Files.Open(w.name, a, rev.Secrets.FileKeys[a.FileID])
 }
 
-// instanceSpec resolves the node-specific parts of a service for one slot.
+// instanceSpec resolves the node-specific parts of a service for one slot (replica).
+// owners holds the IDs of the instances whose network, PID or IPC namespace the service
+// shares, by service name.
 func (w *worker) instanceSpec(
 	rev *desired.Revision, slot desired.Slot, owners map[string]string,
 ) (spec workload.InstanceSpec, err error) {

@@ -14,9 +14,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Suspend stops the replicas that mount a volume, and keeps them stopped while the
-// rest of the app is still reconciled. The caller must then call [Manager.Resume],
-// even after an error.
+// Suspend stops the replicas that mount the volume with the given key, and keeps them
+// stopped while the rest of the app is still reconciled. The caller must then call
+// [Manager.Resume], even after an error.
 //
 // A suspension is deliberately not persisted. After a crash, the restarted agent
 // starts the replicas immediately, without waiting for the server.
@@ -103,10 +103,13 @@ func (w *worker) plannedState() desired.App {
 	return state
 }
 
-// slotMountsVolume reports whether a replica mounts a volume of any kind.
+// slotMountsVolume reports whether a replica mounts the volume with the given key (see
+// [api.VolumeStatus.Key]). Unlike mountsVolume, it also handles anonymous volumes.
 func slotMountsVolume(spec api.AppSpec, slot desired.Slot, key string) bool {
 	if named, _, ok := strings.Cut(key, "@"); ok && spec.Volumes[named].Name == key[len(named)+1:] {
-		key = named // listed as KEY@NAME, because an earlier volume has the same key
+		// When several of an app's volumes have the same key, those with a custom name
+		// are listed as KEY@NAME. This one is the volume that the spec refers to.
+		key = named
 	}
 	return mountsVolume(spec, slot.Service, key) || strings.HasPrefix(key, slot.Name()+":")
 }

@@ -39,7 +39,7 @@ func TestResumeLeavesStoppedServicesStopped(t *testing.T) {
 	})
 }
 
-func TestSuspensionEndsWithTheAgent(t *testing.T) {
+func TestSuspendedServicesRestartAfterAgentCrashOrShutdown(t *testing.T) {
 	for name, exit := range map[string]func(*fixture){
 		"crash": func(f *fixture) {
 			f.kill()

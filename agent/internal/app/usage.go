@@ -16,9 +16,10 @@ type usageSample struct {
 	at time.Time
 }
 
-// Usage measures the running instances, highest memory use first. It returns
-// nil until the runtimes are scanned. omitted counts the instances that could
-// not be measured or exceed [api.MaxInstances].
+// Usage returns the resource usage of the running instances, highest memory use
+// first. It returns nil until every runtime's instances have been listed once.
+// omitted counts the instances that could not be measured or exceed
+// [api.MaxInstances].
 //
 // Usage must not be called concurrently with itself.
 func (m *Manager) Usage(ctx context.Context) (all []api.InstanceMetrics, omitted int) {
@@ -28,7 +29,8 @@ func (m *Manager) Usage(ctx context.Context) (all []api.InstanceMetrics, omitted
 	all = []api.InstanceMetrics{}
 	previous, total := m.lastUsage, 0
 	m.lastUsage = map[string]usageSample{}
-	// Processes come first, because a hanging engine uses up the deadline.
+	// Measure plain processes first, because an unresponsive container engine would
+	// block until ctx expires.
 	for _, name := range []api.Runtime{api.RuntimeProcess, api.RuntimeDocker} {
 		running := m.runningInstances(name)
 		if total += len(running); len(running) == 0 {

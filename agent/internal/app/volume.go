@@ -84,7 +84,8 @@ func (m *Manager) listVolumes(ctx context.Context, runtime api.Runtime, sizes bo
 }
 
 // volumeInUse reports whether an app needs a volume, even if no instance mounts
-// it right now. An app with unmanaged instances is assumed to need every volume.
+// it right now. If the app has instances but the agent has no current revision for it,
+// the app is assumed to need every volume.
 func volumeInUse(state desired.App, hasInstances bool, v api.VolumeStatus) bool {
 	for _, rev := range state.Revisions() {
 		if slices.Contains(rev.Volumes, v.Key) || specMountsVolume(rev.Spec, v.Key) {
@@ -98,7 +99,8 @@ func specMountsVolume(spec api.AppSpec, key string) bool {
 	return slices.ContainsFunc(spec.ServiceNames(), func(name string) bool { return mountsVolume(spec, name, key) })
 }
 
-// mountsVolume reports whether a service mounts a volume that is not anonymous.
+// mountsVolume reports whether a service mounts the volume with the given key (see
+// [api.VolumeStatus.Key]). It returns false for anonymous volumes.
 func mountsVolume(spec api.AppSpec, service, key string) bool {
 	for _, m := range spec.Services[service].Mounts {
 		overlaps := api.PathContains(m.Source, path.Clean(key)) || api.PathContains(path.Clean(key), m.Source)

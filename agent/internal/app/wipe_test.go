@@ -59,7 +59,7 @@ func TestSecretsAreWiped(t *testing.T) {
 	}
 }
 
-func TestFirstDeployThatNeverBeginsLeavesNoSecrets(t *testing.T) {
+func TestFirstDeployThatFailsEarlyLeavesNoSecrets(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		spec := editService(specWithSecretFile(), "web", func(s *api.Service) {
 			s.Mounts = append(s.Mounts, api.Mount{Type: api.MountFile, Source: "site", Target: "/site"})

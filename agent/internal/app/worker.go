@@ -23,7 +23,8 @@ const (
 	queryTimeout = 20 * time.Second
 	// bestEffortTimeout bounds a request whose response is not essential.
 	bestEffortTimeout = 5 * time.Second
-	// cleanupRetryDelay is the time between attempts to finish an operation.
+	// cleanupRetryDelay is the time between attempts to clean up after a deploy or
+	// removal.
 	cleanupRetryDelay = 10 * time.Second
 )
 
@@ -43,11 +44,11 @@ type worker struct {
 	routing routing
 
 	interruptMu sync.Mutex
-	commands    int                // commands that hold or are waiting for lock
-	interrupt   context.CancelFunc // makes the background loop release lock
+	commands    int                // number of commands that hold or are waiting for w.lock
+	interrupt   context.CancelFunc // makes the background loop release w.lock
 
-	writeMu sync.Mutex // serializes changes to desired
-	unsaved bool       // desired has changes that are not in the store
+	writeMu sync.Mutex // serializes changes to w.desired
+	unsaved bool       // w.desired has changes that are not in the store
 
 	desired    atomic.Pointer[desired.App]
 	masker     atomic.Pointer[redact.Masker]
@@ -130,7 +131,7 @@ func (w *worker) acquire(ctx context.Context) (release func(), err error) {
 		addCommands(-1)
 		return nil, ctx.Err()
 	}
-	w.observer.restartTimeouts()
+	w.observer.resetReadinessTimeouts()
 	return func() {
 		w.rescan()
 		<-w.lock
@@ -227,8 +228,9 @@ func (w *worker) list(ctx context.Context, wanted api.Runtime) (all []workload.I
 	return all, nil
 }
 
-// discover searches every runtime for instances of an unmanaged app. A broken
-// Docker engine is not an error for an app that runs as processes.
+// discover searches every runtime for instances of an app for which the agent has no
+// desired state. A broken Docker engine is not an error for an app that runs as
+// processes.
 func (w *worker) discover(ctx context.Context, wanted api.Runtime) ([]workload.Instance, error) {
 	processes, err := w.runtime(api.RuntimeProcess).List(ctx, w.name)
 	if err != nil {

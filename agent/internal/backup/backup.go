@@ -220,8 +220,8 @@ func (s *Store) Upload(ctx context.Context, p api.UploadBackupPayload) (res api.
 	}
 	defer content.Close()
 	if err := s.transfers.Upload(ctx, p.Upload, content); err != nil {
-		// Do not wrap err, because the reason not_found must refer only to the local
-		// file.
+		// Do not wrap err, which may be an [api.NotFound] from the server. The command
+		// must fail with not_found only if the local file is missing or corrupt.
 		return res, fmt.Errorf("upload backup: %v", err)
 	}
 	return res, nil

@@ -94,7 +94,7 @@ func TestNewStoreDeletesIncompleteBackups(t *testing.T) {
 	wantFiles(t, NewStore(s.dir, nil, time.Now), "bk_1.data bk_1.json")
 }
 
-func TestOpenChoosesLocalFileOrCopy(t *testing.T) {
+func TestOpenChoosesLocalFileOrOffNodeCopy(t *testing.T) {
 	s, _, b := newStore(t)
 	offNode := &api.Download{TransferID: "tr_1"}
 	for name, tc := range map[string]struct {

@@ -91,8 +91,10 @@ type Builder struct {
 	// must not run during a build.
 	active sync.RWMutex
 
-	mu             sync.Mutex
-	unclaimedSince time.Time // start of the oldest build since the last trimCache, or zero
+	mu sync.Mutex
+	// unclaimedSince is the start time of the oldest build whose BuildKit cache entries
+	// trimCache has not yet recorded as belonging to this agent. It is zero if there is none.
+	unclaimedSince time.Time
 }
 
 // New returns a Builder. [Builder.Run] must run for as long as it is used.

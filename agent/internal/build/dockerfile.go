@@ -160,13 +160,14 @@ func (r recipe) write(dir string) error {
 	return err
 }
 
-// pullBaseImages checks the images that a recipe reads, pulls those in the
-// built-in registry, and returns a recipe that refers to the local copies.
-// BuildKit pulls the others.
+// pullBaseImages validates the images that the Dockerfile refers to and pulls the
+// ones that are in the built-in registry. It returns r with the Dockerfile rewritten
+// to use the local copies. BuildKit normally pulls the other images.
 func (t *task) pullBaseImages(ctx context.Context, r recipe, file *dockerfile.File) (_ recipe, err error) {
 	images := file.Images()
 	isInternal := func(image dockerfile.Image) bool { return api.IsInternalImage(image.Reference) }
-	// BuildKit's pull option would also apply to the local copies, and fail.
+	// With its pull option, BuildKit would also try to pull the local copies, and
+	// fail. In that case, turn the option off and pull every image here.
 	pullAll := r.settings.Pull && slices.ContainsFunc(images, isInternal)
 	r.settings.Pull = r.settings.Pull && !pullAll
 

@@ -239,7 +239,7 @@ func TestDockerEngine(t *testing.T) {
 				{"Secrets", testSecrets},
 				{"InternalImages", testInternalImages},
 				{"RegistryLogin", testRegistryLogin},
-				{"Stop", testStop},
+				{"Stop", testTimeoutAndCancel},
 				{"Memory", testMemory},
 				{"StaticSite", testStaticSite},
 				{"Buildpacks", testBuildpacks},
@@ -421,9 +421,9 @@ func testRegistryLogin(f *fixture) {
 	f.want("origin with pull and an internal image", f.sh(f.build(j), "cat /origin"), "remote")
 }
 
-// sleeper returns a Dockerfile that hangs, and a function that returns an error while
-// the hanging process exists.
-func sleeper() (dockerfile string, exited func() error) {
+// hangingDockerfile returns a Dockerfile that hangs, and a function that returns an
+// error while the hanging process exists.
+func hangingDockerfile() (dockerfile string, exited func() error) {
 	marker := rand.Text()
 	return "FROM base:1\nRUN echo started; while true " + marker + "; do sleep 1; done", func() error {
 		paths, _ := filepath.Glob("/proc/*/cmdline")
@@ -436,8 +436,8 @@ func sleeper() (dockerfile string, exited func() error) {
 	}
 }
 
-func testStop(f *fixture) {
-	dockerfile, exited := sleeper()
+func testTimeoutAndCancel(f *fixture) {
+	dockerfile, exited := hangingDockerfile()
 	f.wantFailure(job{dockerfile: dockerfile, timeoutS: 2}, "the build timed out after 2s")
 	wait.For(f.t, "the step to exit after a timeout", exited)
 
@@ -552,7 +552,7 @@ func testPrune(f *fixture) {
 }
 
 func testEngineCrash(f *fixture) {
-	dockerfile, exited := sleeper()
+	dockerfile, exited := hangingDockerfile()
 	done := make(chan outcome, 1)
 	go func() { done <- f.try(job{dockerfile: dockerfile}) }()
 	wait.For(f.t, "the step to start", func() error {

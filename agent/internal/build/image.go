@@ -43,7 +43,7 @@ func (t *task) ensureImage(ctx context.Context, reference, platform string) (loc
 	if err != nil {
 		return "", err
 	}
-	local = t.retain("base", id)
+	local = t.retainImageName("base", id)
 	return local, t.cfg.Engine.Tag(ctx, id, local)
 }
 
@@ -55,7 +55,7 @@ func (t *task) ensureInternalImage(ctx context.Context, reference, platform stri
 		return "", err
 	}
 	t.log.printf("Base image %s is %s", reference, digest)
-	local = t.retain("base", digest+" "+platform)
+	local = t.retainImageName("base", digest+" "+platform)
 	if _, err := t.cfg.Engine.TaggedAt(ctx, local); !errors.Is(err, docker.NotFound) {
 		return local, err
 	}
@@ -88,25 +88,25 @@ func (t *task) resolve(ctx context.Context, reference string) (digest string, er
 // registry.
 func checkReference(reference string) error {
 	if docker.IsLocalReference(reference) {
-		return fmt.Errorf("cannot build from %s: image IDs and the builder's local names are not allowed; "+
-			"use the image's name in a registry", reference)
+		return fmt.Errorf("cannot build from %s: image IDs and references to images stored on the builder, "+
+			"such as localhost/NAME, are not allowed; use an image in a registry", reference)
 	}
 	return nil
 }
 
-// retain returns the name of an image in the service's local repository, and protects
-// that name from removal until a later build succeeds without using it. The name is
-// derived from the image's digest, so it is stable and a Dockerfile of another app
-// cannot guess it.
-func (t *task) retain(role, digest string) (name string) {
+// retainImageName returns the name (repository:tag) to give an image in the service's
+// local repository, and protects that name from removal until a later build succeeds
+// without using it. The tag is role followed by a hash of the image's digest, so it is
+// stable and a Dockerfile of another app cannot guess it.
+func (t *task) retainImageName(role, digest string) (name string) {
 	sum := sha256.Sum256([]byte(digest))
 	name = fmt.Sprintf("%s:%s-%x", t.repository, role, sum[:12])
 	t.retained = append(t.retained, name)
 	return name
 }
 
-// removeSupersededImages removes the names that only earlier builds of the service
-// needed.
+// removeSupersededImages removes the image tags that only earlier builds of the
+// service needed.
 func (t *task) removeSupersededImages(ctx context.Context) error {
 	names, err := t.cfg.Engine.BuildTags(ctx)
 	for _, name := range names {

@@ -22,7 +22,8 @@ const (
 	maxQueueBytes = 4 << 20
 	// maxBatchBytes keeps a request under 1 MB even if JSON escapes every byte.
 	maxBatchBytes = 96 << 10
-	// maxRawLineBytes is how much of a line is masked before it is truncated.
+	// maxRawLineBytes is how much of a line is buffered and searched for secrets. The
+	// line is truncated to its final length only after the secrets are masked.
 	maxRawLineBytes = 64 << 10
 	// lineOverhead is the size attributed to a queued line beyond its text.
 	lineOverhead = 16

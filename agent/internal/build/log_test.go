@@ -96,7 +96,7 @@ func TestLogSurvivesOutage(t *testing.T) {
 	})
 }
 
-func TestLogGivesUpWhenClosed(t *testing.T) {
+func TestLogCloseTimesOutIfServerIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := startLog(t.Context(), &logServer{t: t, err: io.ErrUnexpectedEOF}, "task_1", nil, nil)
 		start := time.Now()

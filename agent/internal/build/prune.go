@@ -55,8 +55,8 @@ func (b *Builder) prune(ctx context.Context, now time.Time) (err error) {
 	return errors.Join(err, b.trimCache(ctx, maxCacheBytes))
 }
 
-// pruneImages removes temporary names, and the repositories of services that have
-// not been built recently. No build may be running.
+// pruneImages removes temporary image tags, and all image tags of services that have
+// not been built recently. It must not be called while a build is running.
 func (b *Builder) pruneImages(ctx context.Context, now time.Time) error {
 	names, err := b.cfg.Engine.BuildTags(ctx)
 	if err != nil {

@@ -41,7 +41,7 @@ type task struct {
 	repository string // local repository of the service's images
 
 	output   string   // temporary name of the image being built
-	retained []string // names in repository that the build used or produced
+	retained []string // image names in repository that the build used or produced
 	warnings []string
 }
 
@@ -86,7 +86,7 @@ func (t *task) run(ctx context.Context) (api.BuildResult, error) {
 	}
 	t.log.printf("Pushed %s", api.InternalImage(api.BuildRepository(p.App), digest))
 	// Retain the image, so that this node can run it without downloading layers.
-	if err := t.cfg.Engine.Tag(ctx, t.output, t.retain("image", digest)); err != nil {
+	if err := t.cfg.Engine.Tag(ctx, t.output, t.retainImageName("image", digest)); err != nil {
 		t.cfg.Log.Warn("failed to retain a built image", "task", p.TaskID, "err", err)
 	}
 	return api.BuildResult{Digest: digest, Strategy: strategy, Warnings: t.warnings}, nil

@@ -141,7 +141,7 @@ func solve(ctx context.Context, client control.ControlClient, p *progress, req *
 	go func() {
 		defer close(done)
 		stream, err := client.Status(statusCtx, &control.StatusRequest{Ref: req.Ref})
-		for err == nil { // Solve reports the same failures
+		for err == nil { // the error is dropped, because Solve reports the same failure
 			var update *control.StatusResponse
 			if update, err = stream.Recv(); err == nil {
 				p.update(update)
@@ -169,8 +169,9 @@ func (r Request) frontendAttrs() (map[string]string, error) {
 		"image-resolve-mode": "local",
 		// If this is present, even empty, a frontend ignores the syntax directive.
 		"cmdline": r.Frontend,
-		// The host name is part of the cache key of RUN. Secrets and cache mounts
-		// are not, so one scope could otherwise reuse a layer derived from another's.
+		// The host name is part of the cache key of RUN, but secrets and cache mounts
+		// are not. Without a host name per scope, a build could reuse a layer that was
+		// derived from the secrets or cache mounts of another scope.
 		"hostname":                          r.scopeID(),
 		"build-arg:BUILDKIT_CACHE_MOUNT_NS": r.scopeID(),
 	}

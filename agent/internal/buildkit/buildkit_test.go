@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestProgress(t *testing.T) {
+func TestProgressFormatsBuildOutput(t *testing.T) {
 	at := func(second int64) *timestamppb.Timestamp { return timestamppb.New(time.Unix(second, 0)) }
 	vertex := func(v *control.Vertex) *control.StatusResponse {
 		return &control.StatusResponse{Vertexes: []*control.Vertex{v}}
@@ -64,7 +64,7 @@ exec format error
 	}
 }
 
-func TestInvalidSettings(t *testing.T) {
+func TestFrontendAttrsRejectsInvalidSettings(t *testing.T) {
 	for want, settings := range map[string]api.BuildSettings{
 		"BUILDKIT_CACHE_MOUNT_NS is reserved":   {Args: map[string]string{"BUILDKIT_CACHE_MOUNT_NS": "other"}},
 		"BUILDKIT_SANDBOX_HOSTNAME is reserved": {Args: map[string]string{"BUILDKIT_SANDBOX_HOSTNAME": "other"}},

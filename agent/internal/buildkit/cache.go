@@ -29,10 +29,10 @@ type Cache struct {
 // NewCache returns a Cache that stores its list of entries in the file at path.
 func NewCache(engine Engine, path string) *Cache { return &Cache{engine: engine, path: path} }
 
-// Trim claims (records as the agent's) the entries created since the given time, which
-// is the start of a build that has just ended. It then deletes claimed entries, least
-// valuable first, until they occupy about limit bytes. Layers of local images are not
-// counted.
+// Trim records the entries created since the given time as owned by the agent. That
+// time is the start of a build that has just ended. Trim then deletes owned entries,
+// least valuable first, until they occupy about limit bytes. Layers of local images
+// are not counted.
 func (c *Cache) Trim(ctx context.Context, since time.Time, limit int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,9 +40,9 @@ func (c *Cache) Trim(ctx context.Context, since time.Time, limit int64) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	claimed := map[string]bool{}
+	owned := map[string]bool{}
 	for _, id := range strings.Fields(string(stored)) {
-		claimed[id] = true
+		owned[id] = true
 	}
 	conn, err := connect(c.engine)
 	if err != nil {
@@ -58,7 +58,7 @@ func (c *Cache) Trim(ctx context.Context, since time.Time, limit int64) error {
 	var ownBytes, otherBytes int64
 	for _, r := range usage.Record {
 		total := &otherBytes
-		if claimed[r.ID] || r.CreatedAt.AsTime().After(since) {
+		if owned[r.ID] || r.CreatedAt.AsTime().After(since) {
 			ids, total = append(ids, r.ID), &ownBytes
 		}
 		if !r.Shared {

@@ -21,8 +21,9 @@ import (
 // startSession starts the gRPC server from which BuildKit requests the files,
 // secrets and registry credentials of a build. It runs until ctx is done.
 func startSession(ctx context.Context, client control.ControlClient, req Request) (id string, err error) {
-	// The shared key lets BuildKit update its previous copy of the context
-	// instead of caching another one.
+	// The second argument is the session's shared key. Using the same key for related
+	// builds lets BuildKit update its cached copy of the build context instead of
+	// caching another copy.
 	s, err := session.NewSession(ctx, req.scopeID())
 	if err != nil {
 		return "", err

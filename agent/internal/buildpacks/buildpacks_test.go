@@ -103,6 +103,7 @@ func TestOpenImageRejectsForgedLayerIDs(t *testing.T) {
 	wantError(t, open(withLayersOf{forged, image}), "do not match")
 }
 
+// withLayersOf is an image that returns the layers of another image.
 type withLayersOf struct {
 	v1.Image
 	other v1.Image

@@ -58,7 +58,7 @@ func newBuilder(t *testing.T, host string) *Builder {
 	return New(driver)
 }
 
-func TestStandInBuilder(t *testing.T) {
+func TestBuildWithFakeBuilderImage(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26, engine.Containerd} {
 		t.Run(string(kind), func(t *testing.T) {

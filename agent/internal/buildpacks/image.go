@@ -23,14 +23,15 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// Limits for an exported layout, which is untrusted.
+// Limits for the OCI image layout that a build exports, which is untrusted.
 const (
 	maxLayoutBytes   = 20 << 30
 	maxLayoutFiles   = 1000
 	maxMetadataBytes = 4 << 20 // index, manifest or configuration; these are read into memory
 )
 
-// layoutEntry matches the files of a layout in an archive of its directory.
+// layoutEntry matches the paths of the index and blobs in a tar archive of an OCI
+// layout directory.
 var layoutEntry = regexp.MustCompile(`^[^/]+/(index\.json|blobs/sha256/[0-9a-f]{64})$`)
 
 // saveRunImage writes an image to dir as an OCI layout.
@@ -108,7 +109,7 @@ func (b *Builder) loadImage(ctx context.Context, req Request, dir string) error 
 	if slices.Equal(file.Config.Entrypoint, []string{"/cnb/lifecycle/launcher"}) {
 		fmt.Fprintln(req.Log, "Warning: the image has no default process; add a Procfile or set the service's command")
 	}
-	if image, err = mutate.Config(image, configure(file.Config, req.Input)); err != nil {
+	if image, err = mutate.Config(image, withPortAndLabels(file.Config, req.Input)); err != nil {
 		return err
 	}
 	return pipe(
@@ -116,8 +117,9 @@ func (b *Builder) loadImage(ctx context.Context, req Request, dir string) error 
 		func(r io.Reader) error { return b.engine.LoadImage(ctx, r) })
 }
 
-// configure adds the port and the labels to an image's configuration.
-func configure(original v1.Config, in api.BuildInput) v1.Config {
+// withPortAndLabels returns a copy of an image's configuration with the build's port
+// and labels.
+func withPortAndLabels(original v1.Config, in api.BuildInput) v1.Config {
 	c, port := *original.DeepCopy(), strconv.Itoa(in.Port)
 	c.Env = slices.DeleteFunc(c.Env, func(entry string) bool { return strings.HasPrefix(entry, "PORT=") })
 	c.Env = append(c.Env, "PORT="+port)

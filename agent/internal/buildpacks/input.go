@@ -31,7 +31,8 @@ func checkInput(in api.BuildInput) error {
 }
 
 // writeInput writes a tar archive of everything that the lifecycle reads, and of
-// the directories that it writes to.
+// the directories that it writes to. runLayout holds the run image (the base of the
+// app's image) in OCI layout.
 func writeInput(w io.Writer, req Request, builder builderImage, runLayout fs.FS) error {
 	a := archive{tar.NewWriter(w), builder.uid, builder.gid}
 	dirs := []string{layersDir, cacheDir, platformDir, platformDir + "/env", secretsDir}
@@ -82,7 +83,8 @@ func (a archive) addFile(name, content string) error {
 }
 
 // addTree adds src as dir, without following symbolic links. It makes the files
-// readable by everyone, because the run image may have another user.
+// readable by everyone, because the run image may use a different user than the
+// builder image.
 func (a archive) addTree(dir string, src fs.FS) error {
 	return fs.WalkDir(src, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {

@@ -24,10 +24,11 @@ var platformAPIs = []string{"0.14", "0.13", "0.12"}
 
 // A builderImage holds the properties of a builder image that are needed to run it.
 type builderImage struct {
-	reference, local string
-	platformAPI      string
-	uid, gid         int
-	runImage         name.Reference
+	reference   string // image reference from the build settings, or the default
+	local       string // name of the image in the node's container engine
+	platformAPI string
+	uid, gid    int
+	runImage    name.Reference
 }
 
 type lifecycleAPIs struct {

@@ -19,7 +19,7 @@ import (
 var (
 	ErrRejected  = errors.New("rejected by Caddy")
 	ErrPortInUse = errors.New("already in use by another program")
-	ErrTooOld    = errors.New("too old")
+	ErrTooOld    = errors.New("too old") // the Caddy binary is older than the minimum version
 )
 
 const (

@@ -87,7 +87,8 @@ type renderer struct {
 }
 
 func (r renderer) httpServer(sites []site) object {
-	// A client that uses port 80 may be behind port forwarding, and expects 443.
+	// A request without an explicit port is redirected to the default HTTPS port, not the
+	// configured one, because ports 80 and 443 may be forwarded to this node.
 	_, port := r.settings.Ports()
 	namedRoutes := object{"to-https": route(nil, subroute(
 		route(object{"vars": object{"{http.request.port}": []string{""}}}, redirect("https://{http.request.host}")),
@@ -102,7 +103,9 @@ func (r renderer) httpServer(sites []site) object {
 		}
 		routes = append(routes, hostRoute(s[0].Host, handlers...))
 	}
-	if forwardChallenge != nil { // another gateway may receive a new host before this one
+	if forwardChallenge != nil {
+		// Forward ACME challenges for unknown hosts too, because another gateway may
+		// receive the route for a new host before this node does.
 		routes = append(routes, route(nil, forwardChallenge...))
 	}
 	return r.server(r.settings.HTTPAddress, routes, namedRoutes)
@@ -128,7 +131,8 @@ func (r renderer) httpsServer(sites []site) object {
 			})
 		}
 	}
-	// These hosts have their own certificates even if a custom wildcard covers them.
+	// Hosts whose certificates Caddy manages use those certificates even if a custom
+	// wildcard certificate covers them.
 	managed := slices.DeleteFunc(hostsWithTLSMode(sites, api.TLSACME, api.TLSInternal), isWildcard)
 	if len(managed) > 0 && len(policies) > 0 {
 		policies = slices.Insert(policies, 0, object{"match": object{"sni": managed}})
@@ -169,8 +173,9 @@ func (r renderer) server(address string, routes []object, namedRoutes object) ob
 	return server
 }
 
-// hostRoute logs the configured host with each request, so that traffic is never
-// counted by a value that a client chose.
+// hostRoute returns the route for a host. It adds the configured host name to each
+// access log entry, so that traffic metrics are never grouped by the Host header,
+// which the client controls.
 func hostRoute(host string, handlers ...object) object {
 	logHost := object{"handler": "log_append", "key": "host", "value": host}
 	return route(object{"host": []string{host}}, append([]object{logHost}, handlers...)...)
@@ -263,7 +268,8 @@ func (r renderer) tlsApp(sites []site, certs map[string]api.KeyPair) object {
 			})
 		}
 	}
-	// Caddy skips a host that a managed wildcard covers, unless it is listed here.
+	// Caddy obtains no certificate for a host that one of its own wildcard certificates
+	// covers, unless the host is listed in "automate".
 	internal := hostsWithTLSMode(sites, api.TLSInternal)
 	covered := slices.DeleteFunc(hostsWithTLSMode(sites, api.TLSACME, api.TLSInternal), func(host string) bool {
 		return isWildcard(host) || !slices.Contains(internal, WildcardOf(host))

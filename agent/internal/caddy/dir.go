@@ -49,15 +49,16 @@ func DefaultRuntimeDir(name string) RuntimeDir {
 
 func (d RuntimeDir) path(name string) string { return filepath.Join(string(d), name) }
 
-// Upstreams returns the directory of the upstream files.
+// Upstreams returns the directory of the upstream files, from which Caddy reads the
+// addresses of app instances.
 func (d RuntimeDir) Upstreams() upstream.Dir { return upstream.Dir(d.path("upstreams")) }
 
 // GatewayUpstreams returns the directory of a gateway's second set of upstream
 // files, which also point to other nodes.
 func (d RuntimeDir) GatewayUpstreams() upstream.Dir { return upstream.Dir(d.path("gateway")) }
 
-// ProbeSocket returns the path of the Unix socket to which the mesh listener
-// forwards the probes of gateways.
+// ProbeSocket returns the path of the agent's Unix socket to which Caddy forwards the
+// status requests that gateways send over the WireGuard mesh.
 func (d RuntimeDir) ProbeSocket() string { return d.path(probeSocket) }
 
 // Prepare creates the directory, or empties it if it is from an earlier boot.

@@ -31,8 +31,9 @@ const (
 	minVersion = "2.11.4"
 
 	startTimeout = time.Minute
-	// containerMarker exists in the launcher's directory while there may be a
-	// container, so that a node without Docker never has to contact it.
+	// containerMarker names a file that exists in the launcher's directory while there
+	// may be a Caddy container. If the file is absent, the launcher does not ask Docker
+	// for instances, because the node may not have Docker.
 	containerMarker = ".container"
 	imagePrefix     = "image "
 )
@@ -49,8 +50,8 @@ type Launcher struct {
 }
 
 // NewLauncher returns a Launcher that stores Caddy's binary, output and
-// certificates in dir. The engine must have a namespace of its own, so that the
-// container is not mistaken for an app.
+// certificates in dir. The engine must use a different Docker driver namespace than
+// apps do, so that Caddy's container is not mistaken for an app.
 func NewLauncher(dir string, runtimeDir RuntimeDir, engine *docker.Driver) *Launcher {
 	return &Launcher{dir: dir, runtimeDir: runtimeDir, engine: engine, processes: process.New(process.Config{Dir: dir})}
 }
@@ -162,7 +163,8 @@ func findBinary(ctx context.Context) (path, version string, err error) {
 	return path, version, checkVersion(path, version)
 }
 
-// checkImage runs "caddy version" in an image. A build of unknown version passes.
+// checkImage runs "caddy version" in an image and returns an error if the version is
+// older than minVersion. It accepts an image whose version cannot be parsed.
 func (l *Launcher) checkImage(ctx context.Context, image, imageID string) error {
 	id := identity
 	id.App = "caddy-version"
@@ -220,8 +222,9 @@ func environment() map[string]string {
 	return env
 }
 
-// createProcess copies the binary and links the data directory by a relative path,
-// because Caddy's user may not have access to the parents of either.
+// createProcess creates the supervised Caddy process. It copies the binary into the
+// process's directory and adds a relative symlink to dataDir, because Caddy's user
+// may not have access to the parent directories of the binary or of dataDir.
 func (l *Launcher) createProcess(binary, dataDir string) (id string, err error) {
 	spec := process.Spec{
 		Identity: identity, ID: strings.ToLower(rand.Text()), Command: append([]string{"./caddy"}, l.arguments()...),
@@ -322,7 +325,7 @@ func (l *Launcher) Stop(ctx context.Context) error {
 
 // Uninstall is like Stop, but also deletes all certificates and keys.
 func (l *Launcher) Uninstall(ctx context.Context) error {
-	if err := l.Stop(ctx); err != nil { // retain what is needed to try again
+	if err := l.Stop(ctx); err != nil { // keep the state for a retry; delete only the data
 		dataDir, _, dirErr := l.processes.EnsureDataDir(identity.App)
 		return errors.Join(err, dirErr, os.RemoveAll(dataDir))
 	}

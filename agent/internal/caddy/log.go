@@ -46,13 +46,16 @@ func (d RuntimeDir) TLSLog() *Log[TLSEntry] { return &Log[TLSEntry]{path: d.path
 func (l *Log[Entry]) Read(fn func(Entry)) {
 	if l.file != nil {
 		open, _ := l.file.Stat()
-		latest, _ := os.Lstat(l.path) // checked first, so that a rotated file is complete
+		// Check for rotation before reading. If the file was rotated, Caddy has finished
+		// writing to it, so this last read misses no lines.
+		latest, _ := os.Lstat(l.path)
 		if l.readLines(fn); os.SameFile(open, latest) {
 			return
 		}
 		l.Close()
 	}
-	// Caddy can replace the file with a link or a pipe.
+	// A compromised Caddy could replace the file with a symlink or a named pipe, so
+	// neither follow symlinks nor block.
 	if f, err := os.OpenFile(l.path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0); err == nil {
 		l.file, l.offset = f, 0
 		l.readLines(fn)

@@ -15,11 +15,13 @@ import (
 type Mesh struct {
 	// Address is the IP address of the mesh listener. The zero value disables it.
 	Address netip.Addr
-	// Gateways may send requests and probes to the mesh listener.
+	// Gateways are the addresses of the nodes that may forward requests and send
+	// health probes to the mesh listener.
 	Gateways []netip.Addr
 	// Backends lists the backends that the mesh listener forwards to local instances.
 	Backends []upstream.Backend
-	// Gateway makes routes use [RuntimeDir.GatewayUpstreams].
+	// Gateway is true if this node is a gateway: its routes may forward requests to
+	// other nodes, using [RuntimeDir.GatewayUpstreams].
 	Gateway bool
 	// ChallengePeers receive the ACME challenges for certificates that this node did
 	// not order.
@@ -42,7 +44,7 @@ func (r renderer) meshServer() object {
 	server["routes"] = append(allowed, route(nil, respond(http.StatusForbidden, "403 not a gateway of this node\n")))
 	server["protocols"], server["automatic_https"] = []string{"h1"}, object{"disable": true}
 	server["trusted_proxies"] = object{"source": "static", "ranges": gateways}
-	delete(server, "logs") // the gateway counts the request
+	delete(server, "logs") // the request is counted in the access log of the gateway
 	return server
 }
 
@@ -65,7 +67,9 @@ func (r renderer) meshRoutes() []object {
 	ports := upstream.PortCounts(r.mesh.Backends)
 	for _, b := range slices.SortedFunc(slices.Values(r.mesh.Backends), upstream.Backend.Compare) {
 		name := b.String()
-		if ports[b.QualifiedService()] == 1 { // the gateway may have the port of another revision
+		if ports[b.QualifiedService()] == 1 {
+			// The service has only one port, so match any port: the gateway may still
+			// request the port that another revision of the app uses.
 			name = b.QualifiedService() + ":*"
 		}
 		proxy := r.reverseProxy(r.dir.Upstreams().Files(b))

@@ -11,7 +11,7 @@ import (
 
 // The tests of package build cover the cgroup version of the host. This one uses
 // plain files with the layout of cgroup v2.
-func TestVersion2(t *testing.T) {
+func TestMemoryLimitAndOOMCountOnCgroupV2(t *testing.T) {
 	root := t.TempDir()
 	err := os.CopyFS(root, fstest.MapFS{
 		"cgroup.controllers": {}, "cgroup.subtree_control": {}, "g/memory.max": {}, "g/memory.swap.max": {},

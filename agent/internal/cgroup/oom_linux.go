@@ -11,7 +11,7 @@ import (
 )
 
 // oomCounter counts the out-of-memory events of a cgroup v1 with an eventfd. The
-// oom_kill counter is of no use, because it excludes descendants.
+// kernel's oom_kill counter cannot be used, because it excludes descendant cgroups.
 type oomCounter struct {
 	fd    int
 	total uint64

@@ -21,8 +21,9 @@ Set AuthorizedKeysCommandUser to the user that runs the agent. Do not use
 
 This command works while the agent is stopped and, as sshd requires, exits with
 0 even if no key matches. The keys come from "beckon access grant". If the node's
-copy of them is unusable, such as after a week without contact with the server,
-the command prints no keys and writes the reason to stderr.`,
+stored copy of the keys cannot be used, for example because the node has not
+reached the server for a week, the command prints no keys and writes the reason
+to stderr.`,
 		ArgsUsage: "USER [FINGERPRINT]",
 		Flags:     []urfave.Flag{stateFlag()},
 		Action: func(c *urfave.Context) error {

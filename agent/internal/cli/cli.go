@@ -21,9 +21,12 @@ func NewApp() *urfave.App {
 		Name:    "beckon-agent",
 		Usage:   "Run and manage the Beckon agent on this machine",
 		Version: version.String(),
-		Description: `The agent connects outward to the server, and opens ports only for ingress (a reverse
-proxy) and the WireGuard mesh. It stores the node's identity in its state directory,
-which must persist across restarts.`,
+		Description: `The agent makes outbound connections to the server and needs no inbound ports. Ports
+are opened only if you enable ingress (a reverse proxy for apps) or the WireGuard mesh.
+
+A machine that runs the agent is called a node, and all nodes together are the fleet.
+The agent stores the node's identity in its state directory, which must persist across
+restarts.`,
 		Flags: []urfave.Flag{cmdline.OutputFlag()},
 		Commands: []*urfave.Command{
 			installCommand(),

@@ -31,8 +31,9 @@ the latest report; view it with "beckon node doctor NODE --last".`,
 				DefaultText: "the value used to join",
 			},
 			&urfave.DurationFlag{
-				Name:        "stream-duration",
-				Usage:       "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m",
+				Name: "stream-duration",
+				Usage: "Keep test connections open for `DURATION` (at most 1m) to detect " +
+					"proxies that close long-lived connections",
 				DefaultText: "20s",
 			},
 			&urfave.BoolFlag{Name: "json", Usage: "Shorthand for --output json"},

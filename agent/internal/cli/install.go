@@ -30,16 +30,20 @@ func installCommand() *urfave.Command {
 		Usage: "Join a fleet and run the agent as a systemd service",
 		Description: `Join the fleet, copy this binary to /usr/local/bin (unless a package provides it),
 and enable and start beckon-agent.service. The command returns once the service has
-reached the server, and prints the approval code. It requires root.
+reached the server, and prints the approval code for "beckon node approve". It requires
+root.
 
-It is safe to run again. A machine that has already joined ignores the token unless
-you add --rejoin, and needs no --url, --token or --ca-sha256. If a newer binary is
-already installed, it is kept and runs this command, unless you add --allow-downgrade.
+It is safe to run this command again. If the machine has already joined, you can omit
+--url, --token and --ca-sha256, and a token is ignored unless you add --rejoin.
 
-The service keeps the proxy settings of this command, from flags or the environment.
---state, --docker, --no-databases, --no-mesh and --no-remote-upgrades are saved in
-/etc/beckon/agent.env. To turn a setting off again, pass, for example,
---no-databases=false.
+If a newer version of the agent is already installed, it is not replaced: the newer
+binary performs the installation instead of this one. To replace it anyway, add
+--allow-downgrade.
+
+The proxy settings that you give this command, as flags or environment variables, are
+saved for the service to use. The values of --state, --docker, --no-databases, --no-mesh
+and --no-remote-upgrades are also saved, in /etc/beckon/agent.env. To undo a saved --no-*
+flag, run the command again with that flag set to false, as in --no-databases=false.
 
 ` + cmdline.TierHelp,
 		Flags: slices.Concat(joinFlags(false), []urfave.Flag{
@@ -47,7 +51,8 @@ The service keeps the proxy settings of this command, from flags or the environm
 			&urfave.BoolFlag{Name: "allow-downgrade", Usage: "Replace the installed binary even if it is newer"},
 			&urfave.DurationFlag{
 				Name: "timeout", Value: 2 * time.Minute,
-				Usage: "Wait up to `DURATION` for the join, and again for the service to reach the server",
+				Usage: "Maximum `DURATION` to wait for each of two steps: joining, and the service " +
+					"reaching the server",
 			},
 		}, netflags.Proxy()),
 		Action: install,
@@ -105,7 +110,7 @@ func install(c *urfave.Context) error {
 }
 
 // execNewerBinary hands the command over to the installed binary if that is newer,
-// so that an old install command downgrades neither the binary nor the unit.
+// so that an old install command downgrades neither the binary nor the systemd unit.
 func execNewerBinary(c *urfave.Context) error {
 	if c.Bool("allow-downgrade") {
 		return nil
@@ -148,7 +153,8 @@ func useServiceEnvironment(c *urfave.Context) error {
 }
 
 // serviceVariables returns the environment that gives the service the settings
-// of this command. The network settings are stored with the identity instead.
+// of this command. It omits the network settings, which are stored with the
+// node's identity in the state directory.
 func serviceVariables(c *urfave.Context) (map[string]string, error) {
 	variables := map[string]string{}
 	if c.IsSet("state") {
@@ -186,8 +192,8 @@ the agent's binaries, except for files that belong to a package. App data, volum
 backups stay on the machine. It requires root.
 
 Nothing is removed if the server is unreachable or apps are deployed on this node,
-unless you use --force. Apps then keep running, unmanaged, and their read-only mounted
-files, configs and secrets are deleted.`,
+unless you use --force. With --force, the apps keep running but are no longer managed,
+and their read-only mounted files, configs and secrets are deleted.`,
 		Flags: append(netflags.Proxy(), stateFlag(), &urfave.BoolFlag{
 			Name: "force", Usage: "Uninstall even if the server is unreachable or apps are deployed on this node",
 		}),

@@ -21,9 +21,9 @@ func joinCommand() *urfave.Command {
 already joined, the token is ignored and this command is equivalent to "run". To
 run the agent as a systemd service, use "install" instead.
 
-If a node's certificate expired more than seven days ago or it missed a CA
-rotation, create a token with "beckon token create --replaces NODE" and run this
-command once with --rejoin.
+A node must join again if its certificate expired more than seven days ago, or if it
+missed a CA rotation. Create a token with "beckon token create --replaces NODE", and
+run this command once with --rejoin.
 
 ` + cmdline.TierHelp,
 		Flags: slices.Concat(joinFlags(true), []urfave.Flag{
@@ -42,12 +42,14 @@ func joinFlags(required bool) []urfave.Flag {
 		},
 		&urfave.StringFlag{Name: "ca-sha256", Required: required, Usage: "SHA-256 `FINGERPRINT` of the fleet CA"},
 		&urfave.StringSliceFlag{
-			Name:  "label",
-			Usage: "Request the node label `KEY=VALUE`; only an admin can then approve the node",
+			Name: "label",
+			Usage: "Request the label `KEY=VALUE` for this node; approving a node that requests " +
+				"labels requires an admin token",
 		},
 		&urfave.IntFlag{
-			Name:  "tier",
-			Usage: "Reject commands above `TIER` (0 to 3); if omitted, all commands are allowed",
+			Name: "tier",
+			Usage: "Reject server commands that need a tier higher than `TIER` (0 to 3); if omitted, " +
+				"all commands are allowed",
 		},
 		&urfave.BoolFlag{Name: "rejoin", Usage: "Discard the current identity and join as a new node"},
 	}

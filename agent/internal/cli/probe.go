@@ -9,7 +9,9 @@ import (
 )
 
 // probeCommand returns the hidden command that runs in the containers of the
-// isolation self-check.
+// isolation self-check, in which the agent tests its network isolation of containers.
+// Without arguments, the command listens for connections. Otherwise, it connects to
+// ADDRESS and prints the outcome.
 func probeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:      isolation.ProbeCommand,

@@ -37,8 +37,9 @@ anywhere else. Everything after CMD is passed to it unchanged:
 	}
 }
 
-// agentFlags returns the flags that configure a running agent. A launcher passes them
-// to newer versions, so none may be removed.
+// agentFlags returns the flags that configure a running agent. After a remote upgrade,
+// the launcher (the originally installed binary) passes these flags to the newer
+// version that it starts, so no flag may be removed.
 func agentFlags() []urfave.Flag {
 	return slices.Concat(netflags.Proxy(),
 		[]urfave.Flag{stateFlag(), dockerFlag(), netflags.Transport(), noDatabasesFlag(), noMeshFlag()}, upgradeFlags())

@@ -29,7 +29,8 @@ func upgradeFlags() []urfave.Flag {
 		noRemoteUpgradesFlag(),
 		&urfave.DurationFlag{
 			Name: "upgrade-trial-period", EnvVars: []string{"BECKON_UPGRADE_TRIAL_PERIOD"}, DefaultText: "30s",
-			Usage: "`DURATION` for which a new agent version must stay connected for the upgrade to succeed",
+			Usage: "Consider an agent upgrade successful once the new version has stayed connected " +
+				"to the server for `DURATION`",
 		},
 		&urfave.DurationFlag{
 			Name: "upgrade-timeout", EnvVars: []string{"BECKON_UPGRADE_TIMEOUT"}, DefaultText: "5m",
@@ -38,9 +39,10 @@ func upgradeFlags() []urfave.Flag {
 	}
 }
 
-// runArgs returns the arguments that make another version run the agent with the
-// settings of c, which may be a join command. Values from the environment may contain
-// passwords, so they are inherited instead of being passed as arguments.
+// runArgs returns the arguments of a "beckon-agent run" command that starts another
+// agent version with the flags of the current command, c, which may be "join". It
+// omits values that came from environment variables, because they may contain
+// passwords. The new process inherits those variables instead.
 func runArgs(c *urfave.Context) []string {
 	args := []string{"run", "--state=" + c.String("state")}
 	for _, f := range agentFlags() {
@@ -55,8 +57,8 @@ func runArgs(c *urfave.Context) []string {
 	return args
 }
 
-// withActiveVersion returns an action that runs the command with the active agent
-// version, if remote upgrades have made that a different binary.
+// withActiveVersion wraps action so that, if a remote upgrade has activated another
+// agent binary, that binary replaces this process and runs the command instead.
 func withActiveVersion(action urfave.ActionFunc) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
 		cfg := agent.Config{StateDir: c.String("state"), Version: version.String()}

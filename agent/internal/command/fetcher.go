@@ -70,7 +70,9 @@ func (f *Fetcher) step(ctx context.Context) (time.Duration, error) {
 	case <-f.cfg.Node.Approved():
 	case <-ctx.Done():
 		return 0, ctx.Err()
-	case <-time.After(time.Second): // rate-limits fetches caused by forged notifications
+	case <-time.After(time.Second):
+		// The node is not approved yet. The delay limits the rate of config fetches
+		// that forged change notifications can cause.
 		return f.cfg.Interval, nil
 	}
 	found, err := f.fetch(ctx)

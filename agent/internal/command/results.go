@@ -83,12 +83,13 @@ func (s *ResultSender) step(ctx context.Context) (time.Duration, error) {
 		fault.CrashPoint("result confirmed")
 	}
 	if len(unsent) > 0 {
-		// Results change the list of active deployments, and reports of instances
-		// and volumes are held back until that list is refreshed. The server sends
-		// it in response to a hello (a heartbeat that includes the host's details).
+		// Results change the server's list of this node's active deployments. The
+		// agent does not report instances and volumes until it has the new list, which
+		// the server sends in response to a hello (a heartbeat that includes the host's
+		// details).
 		s.cfg.Heartbeat.RequestHello()
-		// After a resend, an immediate heartbeat could ask for the same result
-		// again, in a busy loop.
+		// Do not send that heartbeat immediately after a resend: the server's response
+		// could ask for the same result again, causing a busy loop.
 		if !s.resending.Swap(false) {
 			s.cfg.Heartbeat.Wakeup.Notify()
 		}

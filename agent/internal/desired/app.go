@@ -27,13 +27,15 @@ type App struct {
 	Removing bool `json:"removing,omitempty"`
 	// Runtimes lists the runtimes that may have instances of the app.
 	Runtimes []api.Runtime `json:"runtimes,omitempty"`
-	// Inherited holds the IDs of the unmanaged instances that a deploy is taking
-	// over, and whether each must run again if the deploy fails.
+	// Inherited is keyed by the IDs of the unmanaged instances (see [App.Managed]) that
+	// a deploy is taking over. The value is true if the instance was running, and so
+	// must be started again if the deploy fails.
 	Inherited map[string]bool `json:"inherited,omitempty"`
 	// LastCommandID identifies the last start or restart that was applied.
 	LastCommandID string `json:"last_command_id,omitempty"`
-	// Aliases are the routed ports that the last change of routes replaced. A gateway
-	// keeps using them until the server has sent it the new routes.
+	// Aliases map the service ports that routes used before their last change to the
+	// ports that they use now. A mesh gateway keeps sending requests to the old ports
+	// until the server has sent it the new routes.
 	Aliases []Alias `json:"aliases,omitempty"`
 }
 

@@ -11,8 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// SetConfigHashes computes the hash of each slot from everything that cannot
-// change without replacing the instance. Images and ports must be resolved.
+// SetConfigHashes sets the ConfigHash of each replica's [Slot] to an HMAC, with the
+// given key, of every setting that cannot change without replacing the instance.
+// Images and ports must already be resolved.
 func (r *Revision) SetConfigHashes(key string) error {
 	for i, slot := range r.Slots {
 		inputs, err := r.hashInputs(slot)
@@ -36,8 +37,8 @@ func (r *Revision) hashInputs(slot Slot) (map[string]any, error) {
 	}
 	config := service.InstanceConfig()
 	config.Image, config.Env, config.Secrets = r.Images[slot.Service].ID, env, nil
-	// Leave out the implicit loopback port of a routed process, which each deploy
-	// chooses again.
+	// Hash the assigned ports, unless the service is a process that has routes but
+	// declares no ports. Each deploy chooses a new loopback port for such a process.
 	if len(config.Ports) == len(service.Ports) {
 		config.Ports = slot.Ports
 	}
@@ -63,8 +64,10 @@ func (r *Revision) hashInputs(slot Slot) (map[string]any, error) {
 	for _, id := range r.DatabaseIDs(slot.Service) {
 		inputs["database "+id] = true
 	}
+	// Include the services whose network, PID or IPC namespace this one joins. Their
+	// slots sort first, so they are already hashed.
 	owners := service.NamespaceOwners()
-	for _, other := range r.Slots { // namespace owners sort first, so they are already hashed
+	for _, other := range r.Slots {
 		if other.Replica == 1 && slices.Contains(owners, other.Service) {
 			inputs["owner "+other.Service] = other.ConfigHash
 		}

@@ -10,10 +10,11 @@ import (
 // retainedRevisions is the number of revisions per app whose images are retained.
 const retainedRevisions = 10
 
-// imageHistory determines which images may be pruned. It survives a rejoin.
+// imageHistory determines which images may be pruned. It is retained when the
+// node joins a server again.
 type imageHistory struct {
 	Tracked []string              `json:"pinned"` // IDs of the images that have not been pruned
-	Uses    map[string][]imageUse `json:"uses"`   // by app, oldest first
+	Uses    map[string][]imageUse `json:"uses"`   // app name to its recent deployments, oldest first
 }
 
 type imageUse struct {
@@ -38,13 +39,13 @@ func (s *Store) ReleaseImages(app string) error {
 
 // UnusedImages returns the IDs of the recorded images that none of the last 10
 // revisions of any app uses.
-func (s *Store) UnusedImages() []string { return s.imagesOlderThan(retainedRevisions) }
+func (s *Store) UnusedImages() []string { return s.imagesUnusedByLast(retainedRevisions) }
 
 // EvictableImages returns the IDs of the recorded images that neither the latest
-// nor the previous revision of any app uses.
-func (s *Store) EvictableImages() []string { return s.imagesOlderThan(2) }
+// nor the previous revision of any app uses. They may be deleted when the disk is full.
+func (s *Store) EvictableImages() []string { return s.imagesUnusedByLast(2) }
 
-func (s *Store) imagesOlderThan(revisions int) []string {
+func (s *Store) imagesUnusedByLast(revisions int) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unused := slices.Clone(s.images.Tracked)

@@ -69,7 +69,7 @@ func TestAckIsRenewedAfterRestart(t *testing.T) {
 	})
 }
 
-func TestRefusedRenewalPreventsRun(t *testing.T) {
+func TestRefusedAckRenewalPreventsRun(t *testing.T) {
 	for _, code := range []api.Code{api.AckedElsewhere, api.CommandLost, api.CommandFinished, api.NotFound} {
 		t.Run(string(code), func(t *testing.T) {
 			withFixture(t, func(f *fixture) {
@@ -139,7 +139,7 @@ func TestShutdownDuringAckRenewal(t *testing.T) {
 	})
 }
 
-func TestStartBy(t *testing.T) {
+func TestCommandIsRejectedAfterStartByDeadline(t *testing.T) {
 	for name, c := range map[string]struct {
 		wait, startBy time.Duration
 		late          bool

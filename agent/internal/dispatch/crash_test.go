@@ -131,7 +131,9 @@ func TestProbeDecidesCrashRecovery(t *testing.T) {
 	}
 }
 
-// The original fingerprint must survive crashes during the probe. Otherwise a
+// After a crash, the agent decides whether a command took effect by comparing the
+// probe's fingerprint (see [dispatch.Probe]) with the one from before the command ran.
+// That original fingerprint must survive further crashes during the probe. Otherwise a
 // command that already took effect would run again.
 func TestFingerprintSurvivesRepeatedCrashes(t *testing.T) {
 	withFixture(t, func(f *fixture) {

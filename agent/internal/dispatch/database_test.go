@@ -14,7 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// databaseItem returns a command in the database lane that runs as db_ID.
+// databaseItem returns a db.purge command, which runs in the database lane. The
+// fixture records its execution under the name "db_" + id.
 func (f *fixture) databaseItem(id string) json.RawMessage {
 	return f.item(f.command(id, "db.purge", fmt.Sprintf(`{"database_id": "db_%s"}`, id)))
 }
@@ -41,7 +42,8 @@ func TestLinkedDeployWaitsOnlyForEarlierDatabaseCommands(t *testing.T) {
 			time.Sleep(118 * time.Second)
 			f.wantRuns(append(want, "unlinked", "db_x")...)
 			time.Sleep(62 * time.Second)
-			f.wantResult("linked", api.OutcomeSucceeded, "") // so it ran alongside the later command
+			// The deploy has finished by now only if it did not wait for the command "later".
+			f.wantResult("linked", api.OutcomeSucceeded, "")
 		})
 	}
 }
@@ -94,7 +96,7 @@ func TestLinkedDeployWaitsForTheAckOfADatabaseCommand(t *testing.T) {
 	})
 }
 
-func TestFailureWithOutput(t *testing.T) {
+func TestFailedCommandResultIncludesOutput(t *testing.T) {
 	if err := dispatch.WithOutput(nil, 1); err != nil {
 		t.Errorf("WithOutput(nil) = %v", err)
 	}

@@ -298,7 +298,7 @@ func (d *Dispatcher) ackAndEnqueue(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read journal: %w", err)
 	}
-	blocked := map[string]error{}
+	blocked := map[string]error{} // lane name to the ack error that blocks the lane
 	for _, e := range waiting {
 		name, t, err := d.validate(e)
 		if err != nil {
@@ -364,8 +364,9 @@ func (d *Dispatcher) checkTier(k api.AnyKind, required api.Tier) error {
 	return nil
 }
 
-// ack acknowledges a command and journals the server's decision. This is the
-// commit point. A refusal is final; an error means the ack should be retried.
+// ack acknowledges a command and journals the server's decision. The command may
+// run only after the server has accepted the ack. A refusal is final; an error means
+// the ack should be retried.
 func (d *Dispatcher) ack(ctx context.Context, id string) (secrets api.CommandSecrets, allowed bool, err error) {
 	secrets, err = d.cfg.Acker.Ack(ctx, id)
 	if err == nil {

@@ -160,7 +160,8 @@ func (f *fixture) run(ctx context.Context, app string) ([]string, error) {
 	return f.handle(ctx, app)
 }
 
-// canary is the secret value returned by every ack, each time as a new version.
+// canary is the secret value in every ack response. Each response gives the secret
+// a new version number.
 const canary = "canary-secret"
 
 func (f *fixture) Ack(_ context.Context, id string) (secrets api.CommandSecrets, err error) {
@@ -267,8 +268,9 @@ func (f *fixture) stopItem(id, lane, app string) json.RawMessage {
 	return f.item(f.command(id, "stop", appPayload(lane, app)))
 }
 
-// appPayload returns a payload whose app name is lane, because the name selects
-// the command's queue. app is the app ID, which identifies the run in wantRuns.
+// appPayload returns a command payload. It uses lane as the app name, because the
+// dispatcher queues commands by app name. It uses app as the app ID, which the
+// handlers record for wantRuns.
 func appPayload(lane, app string) string { return fmt.Sprintf(`{"app_id": %q, "app": %q}`, app, lane) }
 
 func (f *fixture) restartItem(id, lane, app string) json.RawMessage {

@@ -23,7 +23,7 @@ const (
 // while it has a running or waiting job.
 type lane struct {
 	waiting  []job
-	current  *preemption   // belongs to the running or most recent job
+	current  *preemption   // preemption state of the running or most recent job
 	queued   chan struct{} // signaled when a job is added
 	lastDone chan struct{} // closed when the most recently queued job has run
 }
@@ -41,13 +41,14 @@ type job struct {
 // outcome is the return value of a handler or probe.
 type outcome struct {
 	output      any
-	fingerprint string // probes only
+	fingerprint string // set only by a [Probe]
 	err         error
 }
 
 // enqueue appends j to the named lane. If commands of j's kind supersede older
-// ones, j replaces queued jobs of that kind that have not started. If j
-// preempts, it asks the remaining jobs to yield (see [Preemptible]).
+// ones, j replaces queued jobs of that kind that have not started. If j.preempts is
+// set, enqueue also asks the lane's other jobs to stop if they are still preparing,
+// such as a deploy that is pulling images (see [Preemptible]).
 func (d *Dispatcher) enqueue(ctx context.Context, name string, j job) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

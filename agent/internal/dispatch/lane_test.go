@@ -18,6 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// A lane is a queue of commands, such as those for one app. The commands in a lane
+// run in order, and different lanes run concurrently.
 func TestLanesAreOrderedAndConcurrent(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.handle = f.slowHandler

@@ -27,13 +27,13 @@ type model struct {
 // sentCommand tracks a planned command after it is sent.
 type sentCommand struct {
 	plannedCommand
-	n        int
+	n        int // index in plan.commands
 	id       string
 	item     json.RawMessage
 	state    api.State
 	result   *api.Result
 	attempts int
-	effects  []time.Time
+	effects  []time.Time // each time at which the command took effect on the node
 }
 
 func (m *model) errorf(format string, args ...any) {

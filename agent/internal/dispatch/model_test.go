@@ -23,9 +23,9 @@ import (
 // and which requests fail.
 type plan struct {
 	commands []plannedCommand
-	crashes  []int // per agent process, the crash point at which it dies
+	crashes  []int // the i-th agent process dies at its crashes[i]-th call to crashPoint
 	faults   []requestFault
-	cancels  []int // per tick, the index of the command to cancel
+	cancels  []int // at tick i, the command with index cancels[i] is canceled if it is queued
 }
 
 type plannedCommand struct {
@@ -158,10 +158,10 @@ func (a *agentProcess) execute(ctx context.Context, app string) error {
 	a.lock.Lock()
 	c := a.commandFor(app)
 	c.attempts++
-	if last, ok := a.lastStarted[c.lane]; ok && last > a.order(c) {
+	if last, ok := a.lastStarted[c.lane]; ok && last > a.commandIndex(c) {
 		a.errorf("%s started after a later command in its lane", c.id)
 	}
-	a.lastStarted[c.lane] = a.order(c)
+	a.lastStarted[c.lane] = a.commandIndex(c)
 	if c.state != api.Acked {
 		a.errorf("%s ran in state %s", c.id, c.state)
 	}
@@ -177,8 +177,8 @@ func (a *agentProcess) execute(ctx context.Context, app string) error {
 	return a.crashPoint()
 }
 
-// order returns the command's index in sequence order.
-func (a *agentProcess) order(c *sentCommand) int {
+// commandIndex returns the command's position in the order of sending.
+func (a *agentProcess) commandIndex(c *sentCommand) int {
 	for i, candidate := range a.commands {
 		if candidate == c {
 			return i
@@ -187,6 +187,8 @@ func (a *agentProcess) order(c *sentCommand) int {
 	return -1
 }
 
+// probe is the crash recovery probe for restart commands. Its fingerprint changes
+// whenever the command takes effect.
 func (a *agentProcess) probe(
 	_ context.Context, p api.ServicesPayload,
 ) (res api.DeploymentReport, fingerprint string, err error) {

@@ -25,8 +25,8 @@ func TestNewerDeployPreemptsPreparation(t *testing.T) {
 		}
 		f.handle = func(ctx context.Context, app string) ([]string, error) {
 			if app == "a-2" {
-				return nil, sleep(ctx, 2*time.Minute)
-			} // a restart has no preemptible step
+				return nil, sleep(ctx, 2*time.Minute) // the restart (cmd_2) has no preemptible step
+			}
 			if err := dispatch.Preemptible(ctx, slowStep); err != nil {
 				return nil, err
 			}

@@ -8,8 +8,9 @@ import (
 	"testing/synctest"
 )
 
-// Secrets reach the handler but never the journal. The handler must get those
-// from the latest ack, because the server records which versions it delivered.
+// Secrets reach the handler but never the journal. The server returns secrets in
+// its response to each ack. The handler must get the secrets from the latest response,
+// because the server records which versions it delivered.
 func TestHandlerGetsSecretsFromLatestAck(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.handle = f.slowHandler
@@ -19,8 +20,8 @@ func TestHandlerGetsSecretsFromLatestAck(t *testing.T) {
 		f.restart()
 		f.Wait()
 		f.wantRuns("first", "first", "between", "second")
-		// There are three acks before the restart, then one as each command
-		// starts.
+		// The fake server returns version N for the Nth ack. There are three acks
+		// before the restart, then one as each command starts.
 		if want := []int64{1, 4, 6}; !slices.Equal(f.secretVersions, want) {
 			t.Errorf("secret versions = %v, want %v", f.secretVersions, want)
 		}

@@ -9,14 +9,15 @@ import (
 // BridgeNameOption is the driver option that names a network's host interface.
 const BridgeNameOption = "com.docker.network.bridge.name"
 
-// Bridge is a network of the bridge driver.
+// Bridge is a Docker network that uses the bridge driver.
 type Bridge struct {
 	App       string
-	Network   string // name in the engine
-	Interface string // name on the engine's host
+	Network   string // Docker network name
+	Interface string // name of the network interface on the Docker host
 }
 
-// Bridges returns the bridge networks that belong to the given namespace.
+// Bridges returns the bridge networks that belong to the given namespace, which
+// identifies the Docker resources of one agent.
 func (d *Driver) Bridges(ctx context.Context, namespaceName string) (bridges []Bridge, err error) {
 	networks, err := d.listNetworks(ctx)
 	for _, n := range networks {

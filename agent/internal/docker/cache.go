@@ -16,10 +16,10 @@ import (
 const cacheTTL = 45 * time.Second
 
 // instanceCache lets List skip inspecting containers that have not changed. The
-// engine's list has a status such as "Up 3 hours (healthy)". A container that
-// started or exited within the last minute shows its age in seconds. So if a
-// status is not in seconds and has not changed within cacheTTL, the container
-// cannot have restarted.
+// engine's container list includes a status text such as "Up 3 hours (healthy)".
+// For a container that started or exited within the last minute, that text gives
+// the time in seconds. So if the text does not mention seconds and is the same as
+// it was less than cacheTTL ago, the container cannot have restarted in between.
 type instanceCache struct {
 	mu       sync.Mutex
 	entries  map[string]cacheEntry // by container ID
@@ -40,7 +40,9 @@ func (c *instanceCache) get(summary container.Summary) (workload.Instance, bool)
 	return e.instance, ok && e.status == summary.Status && slices.Contains(summary.Names, "/"+e.instance.Name)
 }
 
-// put caches an instance if it is running and its status would reveal a change.
+// put caches an instance only if a restart or a change of health would alter its
+// status text: it has been up for at least a minute, and is healthy or has no
+// health check.
 func (c *instanceCache) put(summary container.Summary, instance workload.Instance) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

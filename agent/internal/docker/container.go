@@ -18,8 +18,9 @@ import (
 const defaultStopTimeoutS = 10
 
 // Create creates a container and its missing networks and volumes. It replaces
-// a stopped container with the same identity. The container has a generated
-// name until it is started. Create returns [ImageUnknown] if the image is gone.
+// a stopped container with the same app, service, replica number and config hash.
+// The container has a generated name; [Driver.Start] applies its container_name.
+// Create returns [ImageUnknown] if the image is gone.
 func (d *Driver) Create(ctx context.Context, spec workload.InstanceSpec) (workload.Instance, error) {
 	p, err := d.plan(ctx, spec)
 	if err != nil {

@@ -26,7 +26,7 @@ func TestDial(t *testing.T) {
 	t.Parallel()
 	dockerenv.Require(t)
 	name, _ := dockertest.Image(t)
-	var unroutable atomic.Bool // as with Docker Desktop
+	var unroutable atomic.Bool // container IPs are unreachable, as with Docker Desktop
 	d, err := docker.New(docker.Config{
 		Namespace: "test-" + strings.ToLower(rand.Text()[:8]), NodeID: dockertest.Node(t),
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -62,7 +62,7 @@ type Driver struct {
 	stallTimeout time.Duration
 	retryDelay   time.Duration // before the first retry of a pull
 	registry     *registry.Proxy
-	transfers    sync.Map // IDs of the running transfers; see Driver.newTransfer
+	transfers    sync.Map // set of IDs of running pulls and pushes; see the transfer type
 
 	// setupLock serializes changes to resources that containers share. Engines
 	// before 25 would otherwise create several networks with the same name.

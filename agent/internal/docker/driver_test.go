@@ -122,7 +122,8 @@ func TestRenegotiatesAfterEngineUpgrade(t *testing.T) {
 	}
 }
 
-// Version requests are expensive on Podman, even if the client abandons them.
+// Version requests are expensive on Podman, even if the client abandons them. The
+// test simulates an engine restart by changing the ID of the default bridge network.
 func TestInfoRequestsVersionOncePerBoot(t *testing.T) {
 	var requests, boots atomic.Int32
 	ctx, cancel := context.WithCancel(t.Context())

@@ -21,8 +21,9 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// featuresTTL bounds how long an engine upgrade goes unnoticed if it leaves the
-// boot ID unchanged, as with live restore or socket activation.
+// featuresTTL is how long the engine's features are cached. It limits how long an
+// engine upgrade goes unnoticed if the upgrade does not change the boot ID (see
+// readBootID), as with live restore or socket activation.
 const featuresTTL = 15 * time.Minute
 
 // features holds the properties of an engine that change only when it restarts.
@@ -33,7 +34,7 @@ type features struct {
 	podman              bool
 	desktop             bool     // Docker Desktop
 	storageDirs         []string // where the engine may store images, if it is on the agent's machine
-	routable            bool     // container addresses are on the agent's machine
+	routable            bool     // the agent can connect directly to container IP addresses
 	pidsLimit           bool     // the pids cgroup controller is available
 	customPools         bool     // default-address-pools is set
 	logDriver           string   // the default log driver

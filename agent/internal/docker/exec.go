@@ -58,7 +58,7 @@ func (d *Driver) Exec(ctx context.Context, id string, cmd Command) error {
 			_ = stream.CloseWrite()
 		})
 	}
-	var stderr prefixWriter
+	var stderr truncatingWriter
 	_, copyErr := stdcopy.StdCopy(cmp.Or(cmd.Stdout, io.Discard), &stderr, stream.Reader)
 	stream.Close()
 	wg.Wait()
@@ -135,7 +135,8 @@ func (d *Driver) execExitCode(ctx context.Context, id string) (code int, err err
 	return code, err
 }
 
-// errorRecorder distinguishes the read errors of a copy from its write errors.
+// errorRecorder records the error of its Reader, so that a caller of [io.Copy] can
+// distinguish read errors from write errors.
 type errorRecorder struct {
 	io.Reader
 	err error
@@ -149,10 +150,10 @@ func (r *errorRecorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// prefixWriter retains the first maxStderrBytes bytes written to it.
-type prefixWriter []byte
+// truncatingWriter retains the first maxStderrBytes bytes written to it.
+type truncatingWriter []byte
 
-func (w *prefixWriter) Write(p []byte) (int, error) {
+func (w *truncatingWriter) Write(p []byte) (int, error) {
 	*w = append(*w, p[:min(len(p), maxStderrBytes-len(*w))]...)
 	return len(p), nil
 }

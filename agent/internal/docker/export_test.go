@@ -1,4 +1,4 @@
 package docker
 
-// RetryPullsAtOnce removes the delay between the attempts of a pull.
-func (d *Driver) RetryPullsAtOnce() { d.retryDelay = 0 }
+// DisablePullRetryDelay removes the delay between the attempts of a pull.
+func (d *Driver) DisablePullRetryDelay() { d.retryDelay = 0 }

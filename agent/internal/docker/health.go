@@ -119,7 +119,8 @@ func (h *healthChecker) close() {
 	h.wg.Wait()
 }
 
-// runPodmanHealthCheck uses Podman's native API, which the client lacks.
+// runPodmanHealthCheck runs a container's health check through Podman's native API,
+// which the Docker client library does not support.
 func runPodmanHealthCheck(ctx context.Context, engine *client.Client, id string) error {
 	endpoint := "http://podman/v4.0.0/libpod/containers/" + id + "/healthcheck"
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint, nil)

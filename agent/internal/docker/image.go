@@ -102,8 +102,9 @@ func (d *Driver) EnsureImage(ctx context.Context, req ImageRequest) (Image, erro
 	return result, err
 }
 
-// references returns the normalized reference, which has either a tag or a
-// digest, and the reference to pull, which takes the pin into account.
+// references returns two forms of r.Reference. ref is the normalized form, which has
+// either a tag or a digest. source is the reference to pull: it is the same as ref,
+// unless ref has a tag and r.Pin has a digest to use instead.
 func (r ImageRequest) references() (ref, source reference.Named, err error) {
 	ref, err = reference.ParseDockerRef(r.Reference)
 	if err != nil {

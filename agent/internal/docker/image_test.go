@@ -28,7 +28,7 @@ import (
 func TestPullErrors(t *testing.T) {
 	t.Parallel()
 	d := dockertest.Engine(t)
-	d.RetryPullsAtOnce()
+	d.DisablePullRetryDelay()
 	registry := func(t *testing.T, status int, body string) string {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/v2/" {
@@ -130,22 +130,24 @@ func TestImageFollowsTagAndPins(t *testing.T) {
 	wantError(t, err, docker.RegistryUnreachable, "")
 }
 
+// RemoveImage deletes an image that the agent pulled, unless someone else has tagged
+// it or created a container from it.
 func TestRemoveImage(t *testing.T) {
 	t.Parallel()
 	d, r := dockertest.Engine(t), newRegistry(t)
 	req := r.request()
-	for name, share := range map[string][]string{
-		"only pulled":       nil,
-		"tagged by another": {"tag", req.Reference, req.Reference + "-mine"},
-		"used by another":   {"create", req.Reference, "true"},
+	for name, otherUseArgs := range map[string][]string{
+		"only pulled":         nil,
+		"tagged by a user":    {"tag", req.Reference, req.Reference + "-mine"},
+		"used by a container": {"create", req.Reference, "true"},
 	} {
 		img := wantImage(t, d, req, r.push(t, runtime.GOARCH), true)
-		if share != nil {
-			dockertest.CLI(t, share...)
+		if otherUseArgs != nil {
+			dockertest.CLI(t, otherUseArgs...)
 		}
 		must(t, d.RemoveImage(t.Context(), img.ID))
 		tags, err := dockerenv.Docker("image", "inspect", "--format", "{{.RepoTags}}", img.ID)
-		if (err == nil) != (share != nil) || strings.Contains(tags, "localhost/") {
+		if (err == nil) != (otherUseArgs != nil) || strings.Contains(tags, "localhost/") {
 			t.Errorf("%s: tags after RemoveImage = %q, %v", name, tags, err)
 		}
 	}
@@ -225,7 +227,9 @@ func (r *testRegistry) push(t *testing.T, arch string) string {
 		r.content.Store(digestOf(blob), blob)
 	}
 	r.content.Store("1", manifest)
-	t.Cleanup(func() { // Which digest is the image ID depends on the engine's store.
+	t.Cleanup(func() {
+		// The image ID is the digest of either the config or the manifest, depending on
+		// the engine's image store.
 		must(t, errors.Join(dockerenv.RemoveImage(digestOf(config)), dockerenv.RemoveImage(digestOf(manifest))))
 	})
 	return digestOf(manifest)

@@ -11,7 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// The containerd store has the index of an image, but only its s390x variant.
+// Docker's containerd image store has the multi-platform index of an image, but only
+// its s390x variant. The image must count as cached only when s390x is requested.
 func TestIndexWithoutNativePlatform(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", apiInspectPlatform)

@@ -51,7 +51,7 @@ func addressesOf(c container.Summary) string {
 }
 
 // Inspect returns the current state of a container, or [NotFound]. A paused
-// container is running and unhealthy.
+// container is reported as running and unhealthy.
 func (d *Driver) Inspect(ctx context.Context, id string) (workload.Instance, error) {
 	c, err := d.inspect(ctx, id)
 	if err != nil {

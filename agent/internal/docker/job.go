@@ -15,8 +15,9 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Labels whose value is the namespace. Jobs do not have labelNamespace, because
-// they are not part of an app.
+// Labels that mark job containers and their cache volumes. The value is the name of
+// the agent's [namespace]. Neither has labelNamespace, because jobs are not part of
+// an app.
 const (
 	labelJob      = "beckon.job"
 	labelJobCache = "beckon.job-cache"
@@ -178,7 +179,8 @@ func (d *Driver) PruneJobCaches(ctx context.Context, before time.Time) error {
 	volumes, err := request(ctx, d, (*client.Client).VolumeList,
 		client.VolumeListOptions{Filters: client.Filters{}.Add("label", labelJobCache+"="+d.namespace.name)})
 	for _, v := range volumes.Items {
-		// An app can put any label on its volumes, but cannot omit labelNamespace.
+		// An app can put any label on its volumes, but they always have labelNamespace.
+		// A volume without that label is therefore a real job cache.
 		created, parseErr := time.Parse(time.RFC3339, v.CreatedAt)
 		if parseErr == nil && created.Before(before) && v.Labels[labelNamespace] == "" {
 			_, removeErr := requestFor(ctx, d, (*client.Client).VolumeRemove, v.Name, client.VolumeRemoveOptions{})

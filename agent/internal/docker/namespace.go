@@ -26,13 +26,14 @@ const (
 	labelConfigHash = "beckon.config-hash"
 	labelDeployment = "beckon.deployment"
 	labelRevision   = "beckon.revision"
-	labelImage      = "beckon.image"    // see namespace.ownsContainer
+	labelImage      = "beckon.image"    // the container's image ID; see namespace.ownsContainer
 	labelMetadata   = "beckon.metadata" // the metadata struct, encoded as JSON
-	labelVolume     = "beckon.volume"   // the volume's key
-	labelProbe      = "beckon.probe"    // see Driver.rotatesLogs
+	labelVolume     = "beckon.volume"   // the volume's key in the app's spec
+	labelProbe      = "beckon.probe"    // marks the temporary container of Driver.rotatesLogs
 )
 
-// A namespace names and labels the engine resources of one agent.
+// A namespace generates the names and labels of one agent's containers, networks and
+// volumes.
 type namespace struct{ name, nodeID string }
 
 // DatabaseNamespace returns the namespace of an agent's managed databases. In it,

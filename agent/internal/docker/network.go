@@ -25,11 +25,12 @@ type attachment struct {
 
 func (a attachment) sameNetwork(other attachment) bool { return a.Name == other.Name }
 
-// configHash changes when the network must be recreated.
+// configHash returns a hash of the network's settings. If the hash changes, the
+// network must be recreated.
 func (a attachment) configHash() string {
 	spec := a.Network
 	spec.Driver = cmp.Or(spec.Driver, "bridge")
-	encoded, _ := json.Marshal(spec) // strings and booleans cannot fail
+	encoded, _ := json.Marshal(spec) // cannot fail: the spec has only strings and booleans
 	return shortHash(string(encoded))
 }
 
@@ -74,9 +75,10 @@ func (a attachment) createOptions(ns namespace, app string) (options client.Netw
 	return options, err
 }
 
-// find returns the networks that have the attachment's name. An interrupted
-// request can leave several on engines before 25. It fails if an external
-// network is missing or if a generated name has another owner.
+// find returns the networks that have the attachment's name. Before Docker
+// Engine 25, an interrupted create request can leave several with the same name.
+// find fails if an external network is missing, or if the agent generated the name
+// and a network with that name does not belong to app.
 func (a attachment) find(ns namespace, app string, all []network.Summary) (found []network.Summary, err error) {
 	for _, n := range all {
 		if n.Name != a.Name {

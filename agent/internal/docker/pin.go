@@ -13,13 +13,13 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// pinPrefix returns the prefix of the tags that pinTag generates. It cannot
-// refer to a public registry.
+// pinPrefix returns the prefix of the tags that pinTag generates. The prefix starts
+// with localhost, so that these tags cannot refer to a public registry.
 func (n namespace) pinPrefix() string { return "localhost/" + n.name + "/" }
 
 // pinTag returns a tag such as localhost/beckon/pulled/nginx:1.27-0123456789ab.
-// It keeps an image from being garbage collected when its original tag moves.
-// It also records whether the agent pulled the image, and by which reference.
+// This "pin tag" keeps an image from being garbage collected when its original tag
+// moves. It also records whether the agent pulled the image, and by which reference.
 func (n namespace) pinTag(ref reference.Named, imageID string, pulled bool) string {
 	origin, tag := "cached", "digest"
 	if pulled {

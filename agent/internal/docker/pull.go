@@ -48,7 +48,8 @@ func isTransientPullError(err error) bool {
 		(strings.Contains(err.Error(), "connection reset") || strings.Contains(err.Error(), "EOF"))
 }
 
-// pullOnce fails after two minutes without progress.
+// pullOnce makes one attempt to pull an image. It fails if the pull makes no
+// progress for d.stallTimeout.
 func (d *Driver) pullOnce(ctx context.Context, image string, options client.ImagePullOptions) error {
 	return d.call(ctx, transferTimeout, func(ctx context.Context, engine *client.Client) error {
 		pullCtx, stop := context.WithCancel(ctx)

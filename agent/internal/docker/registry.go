@@ -66,9 +66,10 @@ func (d *Driver) ensureInternalImage(
 	return result, checkPlatform(f, req, img)
 }
 
-// PullAs pulls an image from the built-in registry and tags it as tag, leaving no
-// other new name. The image has the form beckon.internal/REPOSITORY@sha256:HEX. An
-// empty platform selects the node's platform. progress receives lines of text.
+// PullAs pulls an image from the built-in registry and tags it as tag. The temporary
+// tag used for the pull is removed. The image has the form
+// beckon.internal/REPOSITORY@sha256:HEX. An empty platform selects the node's platform.
+// progress receives lines of text.
 func (d *Driver) PullAs(ctx context.Context, image, platform, tag string, progress io.Writer) error {
 	_, digest, _ := strings.Cut(image, "@")
 	if !api.IsInternalImage(image) || !api.ValidDigest(digest) {
@@ -141,8 +142,9 @@ func (d *Driver) transferError(verb, image string, err error) error {
 	return errorf(Refused, "%s image %s: %v", verb, image, err)
 }
 
-// A transfer is a pull or push through the agent's loopback endpoint. The engine
-// names the image after the endpoint, so each transfer has a temporary name.
+// A transfer is a pull or push through the agent's loopback registry endpoint. The
+// engine requires the registry's address in the image name, so each transfer gives
+// the image a temporary tag that starts with the endpoint's address.
 type transfer struct {
 	d        *Driver
 	features features
@@ -166,8 +168,8 @@ func (d *Driver) newTransfer(ctx context.Context) (transfer, error) {
 	return t, nil
 }
 
-// close removes the transfer's name, along with those that a crash or a canceled
-// pull has left behind. It proceeds even if ctx is done.
+// close removes the transfer's temporary tag, along with any tags that a crash or a
+// canceled pull has left behind. It proceeds even if ctx is done.
 func (t transfer) close(ctx context.Context) {
 	t.d.transfers.Delete(t.id)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), connectTimeout)
@@ -179,8 +181,8 @@ func (t transfer) close(ctx context.Context) {
 }
 
 // staleTransferNames returns the tags of transfers that have ended. Removing a tag
-// also removes its digest reference. Removing that reference itself would make
-// Podman delete the image.
+// also removes the matching NAME@DIGEST reference. Those references are not returned,
+// because removing one directly would make Podman delete the image.
 func (d *Driver) staleTransferNames(images []image.Summary) (names []string) {
 	for _, img := range images {
 		for _, name := range img.RepoTags {
@@ -202,8 +204,8 @@ func (t transfer) name(e registry.Endpoint) string {
 	return e.Host + t.d.namespace.transferPath() + t.id + ":" + registry.Tag
 }
 
-// run calls fn with the endpoint's encoded credential, and classifies its error.
-// There is no timeout for stalls, because the endpoint detects them.
+// run calls fn with the endpoint's encoded credential, and classifies fn's error.
+// It sets no idle timeout, because the endpoint detects stalled transfers itself.
 func (t transfer) run(
 	ctx context.Context, e registry.Endpoint, image string,
 	fn func(ctx context.Context, engine *client.Client, auth string) error,

@@ -66,7 +66,7 @@ func TestRuntime(t *testing.T) {
 				{"networks", testNetworks},
 				{"subnets", testNetworkChange},
 				{"reboot", testEngineRestart},
-				{"pools", testExhaustedPools},
+				{"pools", testExhaustedAddressPools},
 			} {
 				t.Run(test.app, func(t *testing.T) {
 					f := fixture{d, t, daemon, kind, test.app}
@@ -78,7 +78,8 @@ func TestRuntime(t *testing.T) {
 	}
 }
 
-// spec returns an instance of s with a new config hash. By default, it sleeps.
+// spec returns the spec of an instance of service s, with a random config hash. By
+// default, the container runs sleep in the image box:1.
 func (f fixture) spec(service string, s api.Service) workload.InstanceSpec {
 	f.t.Helper()
 	s.Image, s.StopGracePeriodS = cmp.Or(s.Image, "box:1"), cmp.Or(s.StopGracePeriodS, new(0))
@@ -261,6 +262,8 @@ func testVolumes(t *testing.T, f fixture) {
 	f.wantRefusal(f.spec("db", service), docker.Conflict, "driver options")
 }
 
+// The driver must not remove volumes, networks or containers that it did not create,
+// nor use such a volume or network unless the spec names it explicitly.
 func testForeignResources(t *testing.T, f fixture) {
 	const name = "beckon_foreign_default"
 	spec := f.spec("web", api.Service{Mounts: []api.Mount{{Type: api.MountVolume, Source: "default", Target: "/v"}}})
@@ -279,20 +282,23 @@ func testForeignResources(t *testing.T, f fixture) {
 	f.wantRefusal(spec, docker.NameInUse, "network "+name)
 	spec.Networks = map[string]api.NetworkSpec{"default": {Name: name}}
 
-	// A container inherits the labels of an image, such as a committed one.
+	// A container inherits the labels of its image, so one that is created from a
+	// "docker commit" of an instance has Beckon's labels without being an instance.
 	f.create(spec)
 	f.daemon.Import(engine.Image{Name: "copy:1", Instructions: []string{
 		`CMD ["true"]`, "LABEL beckon.namespace=beckon", "LABEL beckon.app=foreign",
 		"LABEL beckon.image=" + spec.ImageID,
 	}})
-	imitation := f.cli("", "create", "copy:1")
-	must(t, f.Remove(t.Context(), imitation))
+	lookalikeID := f.cli("", "create", "copy:1")
+	must(t, f.Remove(t.Context(), lookalikeID))
 	f.removeAll()
 	wantError(t, f.RemoveVolume(t.Context(), f.app, "default"), workload.ErrNotFound, "")
-	f.cli("", "rm", imitation)
+	f.cli("", "rm", lookalikeID)
 	f.cli("", "network", "rm", name)
 }
 
+// An instance keeps using the local image that its tag first resolved to, even after
+// the tag moves and unused images are pruned.
 func testLocalImagePin(t *testing.T, f fixture) {
 	f.daemon.Import(engine.Image{Name: "local:1", Instructions: []string{"ENV VERSION=old"}})
 	old := f.spec("web", api.Service{Image: "local:1"})
@@ -410,7 +416,7 @@ func testEngineRestart(t *testing.T, f fixture) {
 	}
 }
 
-func testExhaustedPools(t *testing.T, f fixture) {
+func testExhaustedAddressPools(t *testing.T, f fixture) {
 	testenv.SkipUnlessFull(t)
 	if f.kind == engine.Podman {
 		t.Skip("Podman's pools hold thousands of networks")

@@ -13,7 +13,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 )
 
-// isPoolExhausted matches the messages of different engines.
+// isPoolExhausted reports whether err means that the engine has no free subnet for a
+// new network. The message differs between engines.
 func isPoolExhausted(err error) bool {
 	return slices.ContainsFunc([]string{
 		"non-overlapping IPv4 address pool", "address pools have been fully subnetted", "could not find free subnet",
@@ -62,7 +63,7 @@ func subnetsOf(networks ...network.Summary) (subnets []netip.Prefix) {
 }
 
 // parseRoutes returns the destinations in /proc/net/route. It omits default
-// routes, which VPNs often split in halves.
+// routes, including the two /1 routes with which VPNs often replace them.
 func parseRoutes(table string) (routes []netip.Prefix) {
 	for line := range strings.Lines(table) {
 		if fields := strings.Fields(line); len(fields) > 7 {

@@ -231,7 +231,8 @@ func (p *containerPlan) addNetworks(ns namespace, spec workload.InstanceSpec) (e
 		}
 	}
 	for _, id := range spec.DatabaseIDs {
-		// Without aliases, apps that share a database do not resolve each other's services.
+		// Join the database's network without DNS aliases, so that apps that share a
+		// database cannot resolve each other's service names.
 		p.metadata.Networks = append(p.metadata.Networks, attachment{
 			Name:    namespace{name: DatabaseNamespace(ns.name)}.resourceName(id, api.DefaultNetwork),
 			Network: api.NetworkSpec{External: true},
@@ -309,8 +310,8 @@ func bindString(m api.Mount) string {
 	return m.Source + ":" + m.Target + ":" + strings.Join(options, ",")
 }
 
-// parseSetting returns the value of an optional setting. If text is invalid, it stores
-// an error in *failure.
+// parseSetting parses text, the value of the named setting. If text is neither empty
+// nor valid, it stores an error in *failure.
 func parseSetting[T any](failure *error, setting, text string, parser func(string) (T, error)) T {
 	value, err := parser(text)
 	if err != nil && text != "" {

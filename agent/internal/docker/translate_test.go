@@ -84,7 +84,8 @@ func TestTranslateRejectsInvalidValues(t *testing.T) {
 	}
 }
 
-// The server would reject the node's whole volume list because of such a path.
+// A VOLUME path that is too long or has control characters would make the server
+// reject the node's whole volume list.
 func TestInvalidImageVolumePathsAreRejected(t *testing.T) {
 	for _, target := range []string{"/a\nb", strings.Repeat("/a", 1100)} {
 		_, err := translate(namespace{}, features{}, workload.InstanceSpec{}, []string{target})

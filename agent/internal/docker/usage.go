@@ -32,13 +32,13 @@ type stats struct {
 	} `json:"memory_stats"`
 }
 
-// Usage measures running containers, omitting those that it cannot measure.
-// Memory excludes the inactive page cache.
+// Usage returns the resource usage of running containers by container ID, omitting
+// containers that it cannot measure. Memory excludes the inactive page cache.
 func (d *Driver) Usage(ctx context.Context, instances []workload.Instance) map[string]workload.Usage {
 	all := map[string]workload.Usage{}
 	for _, instance := range instances {
 		if u, err := d.usage(ctx, instance.ID); err == nil {
-			u.At = time.Now() // Measuring the others may take seconds.
+			u.At = time.Now() // per container, because the whole loop may take seconds
 			all[instance.ID] = u
 		}
 	}

@@ -27,7 +27,8 @@ var (
 
 // VolumeFiles locates the files of a volume that the agent created. It returns
 // [NotFound] if there is no such volume. It fails unless the files are in the
-// engine's own directory and the agent can access them there.
+// engine's own directory and the agent can access them there. key identifies the
+// volume within the app; see [api.VolumeStatus.Key].
 func (d *Driver) VolumeFiles(ctx context.Context, app, key string) (files workload.VolumeFiles, err error) {
 	name, err := d.findVolume(ctx, app, key)
 	if err != nil {
@@ -67,7 +68,7 @@ func (d *Driver) CreateVolume(ctx context.Context, app, key string, spec api.Vol
 	var m api.Mount
 	if parts := anonymousKeyPattern.FindStringSubmatch(key); parts != nil {
 		instance.Service, m.Target = parts[1], parts[3]
-		instance.Replica, _ = strconv.Atoi(parts[2]) // the key is compared below
+		instance.Replica, _ = strconv.Atoi(parts[2]) // a bad number fails the v.key check below
 	} else if namedKeyPattern.MatchString(key) {
 		m.Source, instance.Volumes = key, map[string]api.VolumeSpec{key: spec}
 	}

@@ -1,5 +1,5 @@
-// Package dockerfile finds the images that a Dockerfile reads and replaces them
-// with others. It does no I/O.
+// Package dockerfile finds the images that a Dockerfile references, and rewrites the
+// Dockerfile to reference other images. It does no I/O.
 package dockerfile
 
 import (
@@ -33,16 +33,16 @@ type Image struct {
 
 // File is a parsed Dockerfile.
 type File struct {
-	// Frontend is the image that must interpret the file, in place of the one in
-	// its syntax directive. It is empty if there is no directive.
+	// Frontend is the BuildKit frontend image that the build must use instead of the
+	// image in the file's syntax directive. It is empty if there is no directive.
 	Frontend string
 
 	lines []string
-	uses  []use
+	uses  []imageUse
 }
 
-// use is one reference to an image or a stage.
-type use struct {
+// imageUse is one reference to an image or a stage.
+type imageUse struct {
 	Image
 	node    *parser.Node // the instruction
 	isImage bool         // false for a stage and for scratch
@@ -73,7 +73,7 @@ func Parse(content []byte, opts Options) (*File, error) {
 		return nil, errors.New("it has no FROM instruction")
 	}
 	for i, u := range s.uses {
-		if !isInstruction(u.node, "from") { // these may name a later stage
+		if !isInstruction(u.node, "from") { // COPY and RUN may refer to a later stage
 			_, err := strconv.Atoi(u.Reference)
 			u.isImage = err != nil && s.isImage(u.Reference)
 			s.uses[i] = u
@@ -130,7 +130,7 @@ func (f *File) Images() (images []Image) {
 // so that the engine reads exactly the images that [File.Images] returned.
 func (f *File) Rewrite(replacements map[Image]string) ([]byte, error) {
 	lines := slices.Clone(f.lines)
-	replaced := map[use]bool{}
+	replaced := map[imageUse]bool{}
 	for _, u := range f.uses {
 		instruction := lines[u.node.StartLine-1 : u.node.EndLine]
 		name, ok := replacements[u.Image]
@@ -151,7 +151,8 @@ func (f *File) Rewrite(replacements map[Image]string) ([]byte, error) {
 	return []byte(strings.Join(lines, "\n")), nil
 }
 
-// replaceFlag replaces from=old in lines and reports whether it occurred.
+// replaceFlag replaces from=old with from=name in lines, and reports whether it found
+// a match.
 func replaceFlag(lines []string, old, name string) (found bool) {
 	flag := regexp.MustCompile(`((?i:from)=["']?)` + regexp.QuoteMeta(old) + `([\s,"'\\]|$)`)
 	for i, line := range lines {
@@ -167,7 +168,7 @@ type scanner struct {
 	lexer  *shell.Lex
 	env    []string // global arguments as NAME=VALUE; the last one wins
 	stages []string // lowercase names of the stages so far; empty if unnamed
-	uses   []use
+	uses   []imageUse
 }
 
 func (s *scanner) scan(node *parser.Node) error {
@@ -191,7 +192,7 @@ func (s *scanner) scan(node *parser.Node) error {
 		}
 		for _, field := range fields {
 			if key, value, _ := strings.Cut(field, "="); strings.EqualFold(key, "from") && value != "" {
-				s.uses = append(s.uses, use{Image: Image{value, s.opts.TargetPlatform}, node: node})
+				s.uses = append(s.uses, imageUse{Image: Image{value, s.opts.TargetPlatform}, node: node})
 			}
 		}
 	}
@@ -238,7 +239,7 @@ func (s *scanner) scanFrom(node *parser.Node) error {
 		}
 	}
 	image := Image{name, cmp.Or(platform, s.opts.TargetPlatform)}
-	s.uses = append(s.uses, use{Image: image, node: node, isImage: s.isImage(name)})
+	s.uses = append(s.uses, imageUse{Image: image, node: node, isImage: s.isImage(name)})
 	stage := ""
 	if len(args) == 3 {
 		stage = strings.ToLower(args[2])

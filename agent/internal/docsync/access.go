@@ -8,9 +8,9 @@ import (
 
 // AccessList stores the SSH access list.
 type AccessList interface {
-	// Cursor returns the cursor of the stored list, or "" if there is none.
+	// Cursor returns the cursor (version) of the stored list, or "" if there is none.
 	Cursor() string
-	// Apply stores a verified document and returns its cursor.
+	// Apply stores a list whose signature has been verified, and returns its cursor.
 	Apply(api.Envelope) (cursor string, err error)
 }
 
@@ -21,6 +21,7 @@ func NewAccessSyncer(cfg Config, service AccessList) *Syncer {
 	return newSyncer(cfg, "access", api.GetAccess, seal.TagAccess, s)
 }
 
+// accessStore adapts an [AccessList] to the [store] interface.
 type accessStore struct {
 	node    *state.Node
 	service AccessList

@@ -11,14 +11,15 @@ import (
 
 // A ConfigObserver acts on the node's configuration.
 type ConfigObserver interface {
-	// ObserveConfig is called for each verified document, even if nothing has
-	// changed, before a heartbeat is triggered to report its digest.
+	// ObserveConfig is called for each verified configuration from the server, even
+	// if nothing has changed. It runs before the heartbeat that reports the
+	// configuration's digest is triggered.
 	ObserveConfig(prev, next api.Config)
 }
 
 // NewConfigSyncer returns the Syncer for the node's configuration. If level is not
-// nil, it is set to the configured log level, starting with the cached one. See
-// PROTOCOL.md, "Configuration".
+// nil, it is set to the log level in the cached configuration, and updated whenever
+// the configuration changes. See PROTOCOL.md, "Configuration".
 func NewConfigSyncer(
 	cfg Config, level *slog.LevelVar, trigger *status.HeartbeatTrigger, observer ConfigObserver,
 ) *Syncer {

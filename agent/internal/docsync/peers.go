@@ -9,7 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Mesh receives peers documents. It must validate their contents.
+// Mesh configures the node's WireGuard interface from a peers document, which holds
+// the node's mesh address, settings and peers. It must validate the document.
 type Mesh interface{ SetDocument(state.Peers) }
 
 // NewPeersSyncer returns the Syncer for the peers document, and passes the stored
@@ -31,12 +32,13 @@ type peersStore struct {
 
 func (s *peersStore) load() (seq int64, cursor string) {
 	stored, err := s.dir.Peers()
-	if err != nil { // the interface may be working, so leave it as it is
+	if err != nil { // leave the WireGuard interface as it is, since it may be working
 		s.cfg.Log.Warn("cannot read the stored mesh peers; fetching them again", "err", err)
 		return 0, "unknown"
 	}
 	if stored.NodeID != s.nodeID {
-		s.mesh.SetDocument(state.Peers{}) // removes the interface of an earlier identity
+		// Remove any interface left from when this machine had another node ID.
+		s.mesh.SetDocument(state.Peers{})
 		return 0, ""
 	}
 	s.current = stored
@@ -51,6 +53,8 @@ func (s *peersStore) apply(e api.Envelope) (cursor string, err error) {
 	}
 	next := state.Peers{NodeID: s.nodeID, Settings: doc.Settings, Address: doc.Address, Peers: doc.Peers}
 	if doc.Paused && s.current.Seq != 0 {
+		// The server was restored from a backup, so doc may be out of date. Apply only
+		// its revocations.
 		next = s.current
 	}
 	next.Peers = slices.DeleteFunc(slices.Clone(next.Peers), func(p api.MeshPeer) bool {

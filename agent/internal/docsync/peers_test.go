@@ -42,7 +42,9 @@ var enabledPeers = api.PeersDocument{
 	Peers: []api.MeshPeer{{NodeID: "a"}, {NodeID: "b"}},
 }
 
-func TestPausedPeersDocumentOnlyRevokes(t *testing.T) {
+// A server that was restored from a backup marks its peers document as paused, because
+// it may be out of date. The agent keeps its earlier peers, except for revoked nodes.
+func TestPausedPeersDocumentOnlyRemovesRevokedPeers(t *testing.T) {
 	path := t.TempDir()
 	s, _, _ := openPeersStore(t, path, "n")
 	applyPeers(t, s, enabledPeers)

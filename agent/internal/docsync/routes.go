@@ -12,9 +12,10 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// Ingress receives routes documents.
+// Ingress manages the node's reverse proxy. It receives each routes document, which
+// is the routing table that the server has signed for this node.
 type Ingress interface {
-	SetDocument(state.Routes)
+	SetServerTable(state.Routes)
 	// Sync applies the current document to the proxy now.
 	Sync(context.Context) (api.SyncRoutesResult, error)
 }
@@ -50,7 +51,7 @@ type routesStore struct {
 	dir     *state.Dir
 	manager Ingress
 	current state.Routes
-	paused  atomic.Bool
+	paused  atomic.Bool // the server has paused automatic changes after a restore
 }
 
 func (s *routesStore) load() (seq int64, cursor string) {
@@ -62,10 +63,12 @@ func (s *routesStore) load() (seq int64, cursor string) {
 	case err == nil && stored.Seq == 0:
 		return 0, ""
 	case stored.NodeID != s.cfg.Node.ID():
-		return 0, "unknown" // Caddy may be running, so fetch the document
+		// The stored document is unreadable or belongs to another node. Caddy may still
+		// be serving its routes, so force a fetch with a cursor that never matches.
+		return 0, "unknown"
 	}
 	s.current = stored
-	s.manager.SetDocument(stored)
+	s.manager.SetServerTable(stored)
 	return stored.Seq, strconv.FormatInt(stored.Cursor, 10)
 }
 
@@ -93,6 +96,6 @@ func (s *routesStore) apply(e api.Envelope) (cursor string, err error) {
 	}
 	next.Seq, next.Cursor = e.Seq, doc.Cursor
 	s.current = next
-	s.manager.SetDocument(next) // before saving, so that a full disk cannot block a renewed certificate
+	s.manager.SetServerTable(next) // before saving, so that a full disk cannot block a renewed certificate
 	return strconv.FormatInt(doc.Cursor, 10), s.dir.SaveRoutes(next)
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
-// UpgradeSyncer fetches the upgrade document. It is held only in memory, so that an
-// agent never acts on a request that the server has since withdrawn. See PROTOCOL.md,
-// "Agent upgrades".
+// UpgradeSyncer fetches the signed [api.UpgradeDocument], in which the server requests
+// an agent upgrade. The document is held only in memory, so that an agent never acts
+// on a request that the server has since withdrawn. See PROTOCOL.md, "Agent upgrades".
 type UpgradeSyncer struct {
 	*Syncer
 	store *upgradeStore
@@ -32,7 +32,7 @@ func NewUpgradeSyncer(cfg Config, changed loop.Signal) *UpgradeSyncer {
 // Document returns the verified document, or nil if this process has not fetched one.
 func (s *UpgradeSyncer) Document() *api.UpgradeDocument { return s.store.document.Load() }
 
-// Refresh fetches the document regardless of its cursor.
+// Refresh fetches the document even if the local copy appears to be up to date.
 func (s *UpgradeSyncer) Refresh(ctx context.Context) error { return s.syncNow(ctx) }
 
 type upgradeStore struct {

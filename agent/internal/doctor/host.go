@@ -15,9 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// checkStateDir loads the identity, which supplies the default server and pins, and
-// checks that the directory is writable. It returns the saved network settings.
-// It also returns the error, if any, from reading the identity.
+// checkStateDir loads the node's identity, which supplies the default server URL and
+// CA pins, and checks that the state directory is writable. It returns the saved
+// network settings and the error, if any, from reading the identity.
 func (c *checker) checkStateDir() (state.NetworkSettings, error) {
 	const check = "state directory"
 	_, err := os.Stat(c.cfg.StateDir)
@@ -86,8 +86,9 @@ func (c *checker) checkDocker(ctx context.Context) bool {
 	return true
 }
 
-// checkIsolation reports the result of the running agent's isolation self-check.
-// It reports nothing if no agent is running or managed databases are turned off.
+// checkIsolation reports the result of the running agent's isolation self-check, which
+// tests the network isolation of containers that managed databases require. It
+// reports nothing if no agent is running or managed databases are turned off.
 func (c *checker) checkIsolation() {
 	const check = "managed databases"
 	s, err := status.Read(c.cfg.StateDir, c.cfg.Log)

@@ -40,7 +40,7 @@ func (c *checker) checkService(ctx context.Context, saved state.NetworkSettings)
 	switch {
 	case err != nil:
 		c.add(check, api.FindingFailure, "invalid setting in the systemd unit: "+status.FormatError(err), advice)
-	case sameRoute(service, c.network, c.server):
+	case sameProxySettings(service, c.network, c.server):
 		c.pass(check, "the systemd unit and this shell use the same proxy settings")
 	default:
 		route := service.ClientConfig.Proxy.Describe(c.server)
@@ -48,7 +48,7 @@ func (c *checker) checkService(ctx context.Context, saved state.NetworkSettings)
 	}
 }
 
-func sameRoute(a, b netconf.Network, server string) bool {
+func sameProxySettings(a, b netconf.Network, server string) bool {
 	return strings.TrimPrefix(a.Settings.Proxy, "http://") == strings.TrimPrefix(b.Settings.Proxy, "http://") &&
 		a.Settings.CredentialsFile == b.Settings.CredentialsFile &&
 		a.ClientConfig.Proxy.FirstHop(server) == b.ClientConfig.Proxy.FirstHop(server)

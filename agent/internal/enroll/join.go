@@ -25,7 +25,7 @@ import (
 type Target struct {
 	Server string // https://host:port of the server's agent listener
 	Token  string
-	Pin    seal.Pin // of the fleet CA
+	Pin    seal.Pin // fingerprint of the fleet CA
 }
 
 // ParseTarget checks the parameters of a join without using the network. pin is in
@@ -66,8 +66,8 @@ func (j Joiner) Join(ctx context.Context, key state.Key, req api.JoinRequest) (*
 	req.OS, req.Arch = runtime.GOOS, runtime.GOARCH
 	res, err := j.send(ctx, req)
 	if errors.Is(err, api.ApprovalRequired) {
-		// The hash needs 64 MiB, so compute it only on demand and release the
-		// memory, which an idle agent would otherwise retain.
+		// Hashing the approval code needs 64 MiB, so do it only when the server asks,
+		// and then release the memory, which an idle agent would otherwise retain.
 		req.Approval = key.ApprovalHash()
 		debug.FreeOSMemory()
 		res, err = j.send(ctx, req)

@@ -37,7 +37,7 @@ type Renewer struct {
 	rotateAt time.Time // when to switch to that version; zero if up to date
 }
 
-// NewRenewer returns a Renewer that installs new certificates in node and l.
+// NewRenewer returns a Renewer that installs new certificates in node and client.
 func NewRenewer(
 	node *state.Node, client *serverclient.Client, runner *loop.Runner, jitter *retry.Jitter, log *slog.Logger,
 ) *Renewer {
@@ -46,7 +46,8 @@ func NewRenewer(
 
 // ObserveCursor schedules an early renewal if the trust generation (the version
 // number of the server's CAs and keys, given by cursor) has changed. It does so
-// once per change, so that a rejected document is not fetched forever.
+// once per change, so that the agent does not keep fetching a list of CAs and keys
+// that it has rejected.
 func (r *Renewer) ObserveCursor(cursor int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -27,7 +27,7 @@ type Client struct {
 	etags map[string]string // last ETag seen, by file ID
 }
 
-// New returns a Client that downloads uploaded files over l, the agent's connection
+// New returns a Client that downloads uploaded files over c, the agent's connection
 // to the server.
 func New(c *serverclient.Client) *Client {
 	return &Client{get: c.Get, path: strings.TrimSuffix(api.GetFile.Path, "{id}"), etags: map[string]string{}}

@@ -1,7 +1,10 @@
-// Package gateway maintains the pools of a mesh gateway. The pool of a backend has
-// the gateway's own instances and the other nodes that can serve it. A node is in a
-// pool only if the server lists the app for that node, the node responds to probes,
-// and it reports the backend as ready. See PROTOCOL.md, "Routing over the mesh".
+// Package gateway maintains the load-balancing pools of a mesh gateway, a node whose
+// reverse proxy forwards requests to other nodes over WireGuard.
+//
+// Each backend (one port of an app's service) has a pool, which contains the gateway's
+// own instances and the other nodes that can serve the backend. A node is in a pool
+// only if the server lists the app for that node, the node responds to probes, and it
+// reports the backend as ready. See PROTOCOL.md, "Routing over the mesh".
 package gateway
 
 import (
@@ -26,7 +29,8 @@ import (
 const holdTime = 10 * time.Second
 
 // errNoBackends is returned for probe results until SetBackends is called. The pools
-// cannot be updated until then, so the node's status must not be confirmed.
+// cannot be updated until then, so the prober must not confirm to the node that the
+// gateway has applied the node's status.
 var errNoBackends = errors.New("the backends are not known yet")
 
 // Config holds the dependencies of a [Gateway]. All fields are required.
@@ -37,7 +41,8 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Node is a peer of the gateway, or a node that the gateway serves but has no tunnel to.
+// Node is a WireGuard peer of the gateway, or a node that the gateway should forward
+// requests to but has no tunnel to.
 type Node struct {
 	ID      string
 	Address netip.Addr // invalid if the node is not a peer
@@ -56,16 +61,17 @@ type Gateway struct {
 
 	// filesMu guards the files and the fields below. It is acquired before mu.
 	filesMu sync.Mutex
-	// backends holds the backends of each app. The value is true if the backend is its
-	// service's only routed port (see planInput.anyPort). It is nil until SetBackends.
+	// backends is keyed by app name and then by backend. The value is true if the backend
+	// is its service's only routed port (see planInput.anyPort). The map is nil until
+	// SetBackends is called.
 	backends map[string]map[upstream.Backend]bool
 	pools    map[upstream.Backend]pool
 
-	mu            sync.Mutex // guards the fields below and those of the nodes
-	seed          string
+	mu            sync.Mutex                                    // guards the fields below and those of the nodes
+	seed          string                                        // the gateway's mesh address; see planInput.seed
 	nodes         map[string]*node                              // by ID
-	appNodes      map[string][]*node                            // sorted by ID
-	local         map[string]map[upstream.Backend]upstream.Pool // by app
+	appNodes      map[string][]*node                            // by app name; each list is sorted by ID
+	local         map[string]map[upstream.Backend]upstream.Pool // pools of the gateway's own instances, by app name
 	dirty         map[string]bool                               // apps whose pools are out of date
 	nodesWithApps int                                           // number of nodes that have apps
 }
@@ -190,7 +196,8 @@ func (g *Gateway) HoldingRequests() bool {
 }
 
 // Freeze postpones applying probe results until unfreeze is called. A node that
-// withdraws a backend meanwhile keeps serving it, because it gets no confirmation.
+// withdraws a backend in the meantime keeps serving it, because the node waits for the
+// gateway to confirm that it has applied the withdrawal.
 func (g *Gateway) Freeze() (unfreeze func()) {
 	g.freezeMu.Lock()
 	return g.freezeMu.Unlock

@@ -25,6 +25,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
+// self is the mesh address of the gateway under test.
 var self = netip.MustParseAddr("192.0.2.100")
 
 // testNode is a real probe server behind a fake mesh listener.
@@ -52,7 +53,7 @@ func hang(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
 func agentDown(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
 
-// fixture is a gateway with the nodes a and b, on which web is ready.
+// fixture is a gateway with the nodes a and b. Both report the backend web as ready.
 type fixture struct {
 	*Gateway
 	t     *testing.T
@@ -125,7 +126,9 @@ func (f *fixture) wantResets(want string) {
 	}
 }
 
-// wantPool checks, after a delay, what the proxy would read from the files.
+// wantPool checks, after a delay, what the proxy would read from web's upstream files.
+// want lists the nodes in the pool, such as "a b". For an empty pool, it is "wait" if
+// the proxy holds requests and "reject" if it fails them.
 func (f *fixture) wantPool(delay time.Duration, want string) {
 	f.t.Helper()
 	time.Sleep(delay)
@@ -143,7 +146,8 @@ func (f *fixture) wantPool(delay time.Duration, want string) {
 	}
 }
 
-// withdraw makes a node withdraw web and returns how long that took.
+// withdraw makes a node report the backend web as not ready, and returns how long the
+// node then waited for the gateway to confirm the change.
 func (f *fixture) withdraw(n *testNode) time.Duration {
 	start := time.Now()
 	n.Publish(statusOf(meshprobe.Readiness{}, web))
@@ -164,7 +168,7 @@ func TestWithdrawalIsConfirmedAfterItIsApplied(t *testing.T) {
 	})
 }
 
-func TestFailedWriteIsNotConfirmed(t *testing.T) {
+func TestWithdrawalIsNotConfirmedUntilUpstreamFilesAreWritten(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		blocker := filepath.Join(string(f.files), "shop")
 		if err := errors.Join(os.RemoveAll(blocker), os.WriteFile(blocker, nil, 0o600)); err != nil {
@@ -251,7 +255,7 @@ func TestPoolsSurviveAgentRestarts(t *testing.T) {
 	})
 }
 
-func TestPauseEndsIfTheAgentDies(t *testing.T) {
+func TestPausedNodeRejoinsPoolIfItsAgentDies(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.withdraw(f.b)
 		f.a.Publish(meshprobe.Status{Paused: true, Services: statusOf(ready, web).Services})
@@ -265,7 +269,7 @@ func TestPauseEndsIfTheAgentDies(t *testing.T) {
 	})
 }
 
-func TestEndlessPauseIsAFailure(t *testing.T) {
+func TestRequestsAreRejectedIfNodeStaysPaused(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.withdraw(f.b)
 		f.a.Publish(meshprobe.Status{Paused: true, Services: statusOf(ready, web).Services})

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// A poll waits for minPollWait, or longer if necessary to stay below
-	// maxPollsPerSecond for all nodes that have apps. An unresponsive node is removed
-	// from its pools at most 4 seconds after its poll should have ended.
+	// The gateway probes each node by long polling. A poll waits up to minPollWait for
+	// a change, or longer if necessary to keep the combined rate for all nodes that
+	// have apps below maxPollsPerSecond. An unresponsive node is removed from its
+	// pools at most 4 seconds after its poll should have ended.
 	minPollWait       = 2 * time.Second
 	maxPollsPerSecond = 250
 	// idlePollWait replaces minPollWait for nodes without apps.
@@ -118,8 +119,8 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// Run probes the nodes and keeps the pools up to date until ctx is done. The files
-// remain afterward.
+// Run probes the nodes and keeps the pools up to date until ctx is done. It leaves the
+// upstream files in place, so the proxy keeps using the last pools.
 func (g *Gateway) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -155,8 +156,8 @@ func (g *Gateway) Run(ctx context.Context) {
 			g.wakeup.Wait(ctx, refreshInterval)
 		}
 	}
-	// Keep probing briefly while requests are held, because an empty pool stays empty
-	// until the agent restarts.
+	// If requests are waiting for a node to become ready, keep probing briefly. Once Run
+	// returns, nothing adds that node to the pool until the agent starts again.
 	for start := time.Now(); g.HoldingRequests() && time.Since(start) < shutdownTimeout; {
 		time.Sleep(shutdownTimeout / 30)
 	}

@@ -25,18 +25,18 @@ type Status struct {
 // A candidate is a node that the server lists for an app.
 type candidate struct {
 	id      string
-	address string            // of its mesh listener; empty if it is not a peer
+	address string            // address of the node's mesh listener; empty if not a mesh peer
 	result  *meshprobe.Result // nil until it has been probed
 }
 
 // planInput holds the inputs from which the pool of a backend is computed.
 type planInput struct {
 	backend upstream.Backend
-	anyPort bool           // backend is the service's only routed port
+	anyPort bool           // the service has only one routed port, so ignore the port number
 	local   *upstream.Pool // nil if the gateway itself does not run the service
 	nodes   []candidate
-	current []upstream.Endpoint // in the files; used for nodes whose status is unknown
-	seed    string              // makes each gateway select a different subset
+	current []upstream.Endpoint // the proxy's current pool; used if a node's status is unknown
+	seed    string              // makes gateways select different nodes if not all fit in a pool
 }
 
 // A poolPlan is the desired pool of a backend.
@@ -76,7 +76,8 @@ func plan(in planInput) (p poolPlan) {
 	p.paused = len(p.pool.Endpoints) == 0 && paused > 0
 	p.pool.Starting = p.pool.Starting || p.remoteStarting || p.paused
 
-	// A paused node counts, because its requests are delayed only briefly.
+	// Count a node that is reloading its proxy (paused) as an upstream, because
+	// requests to it are delayed only briefly.
 	upstreams := min(countDistinct(p.pool.Endpoints)+paused, upstream.FilesPerPool)
 	p.status = Status{State: api.RouteActive, Upstreams: upstreams, Message: summarize(problems)}
 	switch {
@@ -89,8 +90,9 @@ func plan(in planInput) (p poolPlan) {
 	return p
 }
 
-// findPool is like [meshprobe.Status.Lookup] for the gateway's own pools of an app. It
-// returns nil if there is none.
+// findPool returns the pool for backend b from the gateway's own pools of an app, or
+// nil if there is none. If anyPort is set and the service has a single pool, that pool
+// matches regardless of b.Port, as in [meshprobe.Status.Lookup].
 func findPool(pools map[upstream.Backend]upstream.Pool, b upstream.Backend, anyPort bool) *upstream.Pool {
 	if p, ok := pools[b]; ok {
 		return &p

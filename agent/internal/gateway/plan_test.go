@@ -107,6 +107,8 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+// If not all nodes fit in a pool, each gateway selects its own subset, and removing
+// one node leaves the rest of that subset unchanged.
 func TestLargePoolIsAStableSubset(t *testing.T) {
 	in := planInput{backend: web, seed: "one", local: &upstream.Pool{Endpoints: endpoints("x", "y")}}
 	for i := range 2500 {

@@ -32,9 +32,9 @@ func (f *failover) candidates() []string {
 	return urls
 }
 
-// recordFailure selects the server for the next heartbeat. usedHTTP1 is the
-// setting that the failed request used; the nudge.Watcher may have changed it
-// since.
+// recordFailure selects the server for the next heartbeat. usedHTTP1 reports
+// whether HTTP/1.1 was forced for the failed request; the nudge.Watcher may have
+// changed that setting since.
 func (f *failover) recordFailure(err error, usedHTTP1 bool) {
 	if f.healthy { // most failures are transient, so try the same server once more
 		f.healthy, f.attempts = false, 0

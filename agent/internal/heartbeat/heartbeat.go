@@ -34,10 +34,11 @@ type Agent interface {
 	Hello() *api.Hello
 	// RecordRequest receives the result of each heartbeat request.
 	RecordRequest(err error)
-	// HandleResponse acts on a response before its cursors are routed.
+	// HandleResponse acts on a response before [nudge.Router] wakes the loops whose
+	// cursors have changed.
 	HandleResponse(res api.HeartbeatResponse, sentHello bool) error
-	// RecordAttempt receives the result of a whole attempt, including the renewal
-	// that follows a request with an expired certificate.
+	// RecordAttempt receives the result of a whole heartbeat attempt, including the
+	// certificate renewal that follows a request with an expired certificate.
 	RecordAttempt(err error)
 	// NewSession returns the current session with a new random part.
 	NewSession() api.AgentSession

@@ -24,17 +24,18 @@ const (
 // clients receive, and reads issuance errors from Caddy's log.
 type certMonitor struct {
 	log       *caddy.Log[caddy.TLSEntry]
-	stale     atomic.Bool // set after a reload, from any goroutine
+	stale     atomic.Bool // makes the next check fetch all certificates again; set after Caddy reloads
 	checkedAt time.Time
-	presented map[string]*x509.Certificate // by host
-	errors    map[string]string            // by host
+	presented map[string]*x509.Certificate // certificate that Caddy serves, by host
+	errors    map[string]string            // last issuance error, by host
 }
 
 func newCertMonitor(log *caddy.Log[caddy.TLSEntry]) certMonitor {
 	return certMonitor{log: log, presented: map[string]*x509.Certificate{}, errors: map[string]string{}}
 }
 
-// check returns the status of each host that uses TLS, sorted by host.
+// check returns the certificate status of each host that uses TLS, sorted by host.
+// address is the address of Caddy's HTTPS listener.
 func (c *certMonitor) check(
 	ctx context.Context, address string, hosts map[string]api.Route,
 ) (all []api.CertificateStatus) {

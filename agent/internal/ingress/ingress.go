@@ -2,8 +2,10 @@
 //
 // Reloading Caddy can drop requests, so it is reloaded only when the routes or
 // settings change. A deploy moves traffic by replacing the upstream files, from which
-// Caddy reads instance addresses (see package upstream). The "document" is the signed
-// set of settings, routes and certificates that the server sends.
+// Caddy reads instance addresses (see package upstream).
+//
+// The server sends each node a signed routing table ([state.Routes], the "routes
+// document" of PROTOCOL.md) with its ingress settings, routes and certificates.
 //
 // In the mesh, Caddy also has a listener for the requests that gateways forward,
 // even if ingress is disabled. See PROTOCOL.md, "Ingress" and "Routing over the mesh".
@@ -66,27 +68,28 @@ type Manager struct {
 	rendered    *renderedConfig
 	savedDigest string // digest of the configuration on disk
 
-	mu      sync.Mutex // guards the fields below and the upstream files
-	doc     state.Routes
-	mesh    MeshNetwork
-	routes  map[string][]api.AppRoute                     // by app
-	aliases map[string][]upstream.Backend                 // by app
-	pools   map[string]map[upstream.Backend]upstream.Pool // by app
-	version int                                           // incremented when doc, mesh or routes change
-	loaded  table                                         // what Caddy is serving
-	status  api.IngressReport                             // as of the last reconcile, without routes
+	mu          sync.Mutex // guards the fields below and the upstream files
+	serverTable state.Routes
+	mesh        MeshNetwork
+	routes      map[string][]api.AppRoute                     // by app
+	aliases     map[string][]upstream.Backend                 // by app; see SetRoutes
+	pools       map[string]map[upstream.Backend]upstream.Pool // by app
+	version     int                                           // counts changes to serverTable, mesh and routes
+	loaded      table                                         // what Caddy is serving
+	status      api.IngressReport                             // as of the last reconcile, without routes
 	// serving is the last configuration that Caddy was known to have, if any.
 	serving     *renderedConfig
 	meshKnown   bool               // SetMesh has been called
 	listenErr   error              // why Caddy cannot bind the mesh listener
 	paused      bool               // all backends are withdrawn from gateways
 	proxyHealth *api.IngressHealth // like status.Health, but set even if ingress is disabled
-	// statusSeq is the sequence number of the document that status reflects.
+	// statusSeq is the sequence number of the server's routing table that status reflects.
 	statusSeq int64
 }
 
-// New returns a Manager. Before calling [Manager.Run], supply the stored document
-// and the routes of all apps, so that a running Caddy is left as it is.
+// New returns a Manager. Before calling [Manager.Run], supply the stored copy of the
+// server's routing table and the routes of all apps, so that a running Caddy is left
+// as it is.
 func New(cfg Config) *Manager {
 	changed := loop.NewSignal()
 	return &Manager{
@@ -101,11 +104,12 @@ func New(cfg Config) *Manager {
 	}
 }
 
-// SetDocument replaces the server's document. Its settings must be valid.
-func (m *Manager) SetDocument(doc state.Routes) {
+// SetServerTable replaces the routing table from the server. Its settings must be
+// valid.
+func (m *Manager) SetServerTable(serverTable state.Routes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.doc = doc
+	m.serverTable = serverTable
 	m.updatePeers()
 	m.version++
 	m.wakeup.Notify()
@@ -118,9 +122,10 @@ func (m *Manager) Enabled() bool { return m.needsProxy() && m.tierAllowsIngress(
 func (m *Manager) needsProxy() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// A mesh address alone is not enough: without a document, the rest of Caddy's
-	// configuration is unknown.
-	return m.doc.Settings.Enabled || m.doc.Mesh != nil || m.doc.Seq != 0 && m.mesh.Address.IsValid()
+	// A mesh address alone is not enough: without the server's routing table, the
+	// rest of Caddy's configuration is unknown.
+	return m.serverTable.Settings.Enabled || m.serverTable.Mesh != nil ||
+		m.serverTable.Seq != 0 && m.mesh.Address.IsValid()
 }
 
 func (m *Manager) tierAllowsIngress() bool {
@@ -128,17 +133,18 @@ func (m *Manager) tierAllowsIngress() bool {
 	return tier == nil || *tier >= int(api.TierManage)
 }
 
-func (m *Manager) document() state.Routes {
+func (m *Manager) currentServerTable() state.Routes {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.doc
+	return m.serverTable
 }
 
-// CheckRoutes returns an error if replacing an app's routes with these would leave
-// them unserved, because a certificate is missing or Caddy cannot be reloaded.
+// CheckRoutes returns an error if the node could not serve an app's new routes,
+// because a certificate is missing or Caddy cannot be reloaded.
 func (m *Manager) CheckRoutes(ctx context.Context, routes []api.AppRoute) error {
-	if doc := m.document(); doc.Settings.Enabled { // otherwise only gateways need certificates
-		t := buildTable(state.Routes{Certificates: doc.Certificates}, nil)
+	// If ingress is disabled, only the gateways need certificates.
+	if serverTable := m.currentServerTable(); serverTable.Settings.Enabled {
+		t := buildTable(state.Routes{Certificates: serverTable.Certificates}, nil)
 		for _, r := range routes {
 			if err := t.add(r); err != nil {
 				return fmt.Errorf("%s: %w", r.Key(), err)
@@ -233,9 +239,9 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 	fault.CrashPoint("traffic switched")
 	defer fault.CrashPoint("instance drained")
 
-	// A request is counted shortly after it has read its address, so a single count of
-	// zero is not conclusive. A load briefly interrupts the admin API, but if it keeps
-	// failing, Caddy is down and has no requests.
+	// Caddy counts a request only shortly after it has read the upstream address, so a
+	// single count of zero is not conclusive. A reload briefly interrupts the admin API,
+	// but if the API keeps failing, Caddy is down and has no requests.
 	for start, idle, failures := time.Now(), 0, 0; idle < 2 && failures < 10; {
 		retry.Sleep(ctx, drainPollInterval)
 		n, err := m.admin.InFlight(ctx, addresses)
@@ -253,15 +259,16 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 	return 0
 }
 
-// Apply loads any changed routes now, waits until the node's gateways have received
-// its status, and describes the routes of app that this node does not serve.
+// Apply loads any changed routes into Caddy now and waits until the node's gateways
+// have received the node's current status. It returns a message for each problem that
+// keeps this node from serving the routes of app.
 func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 	if _, err := m.load(ctx, false); err != nil {
 		message := healthOf(err).Message
 		if h := m.health(); h != nil && !h.Ready {
 			message = h.Message // includes the reason why Caddy is not running
 		}
-		if !m.document().Settings.Enabled {
+		if !m.currentServerTable().Settings.Enabled {
 			return []string{"the mesh proxy is not ready on this node: " + message}
 		}
 		return []string{"ingress is not ready on this node: " + message}
@@ -279,9 +286,9 @@ func (m *Manager) Apply(ctx context.Context, app string) (problems []string) {
 	return problems
 }
 
-// Health returns the state of the proxy, or nil if ingress is disabled. It changes
-// only after the [Reporter] has sent it, so that the server never receives a
-// health change before the matching route statuses.
+// Health returns the state of the proxy, or nil if ingress is disabled. The result
+// changes only after the [Reporter] has sent the new state, so that the server never
+// receives a health change before the matching route statuses.
 func (m *Manager) Health() *api.IngressHealth { return m.reportedHealth.Load() }
 
 func (m *Manager) health() *api.IngressHealth {

@@ -49,9 +49,9 @@ func TestTablePrecedence(t *testing.T) {
 	newPort := appRoute("shop", api.Route{Host: "a.test", Port: 81})
 	newPath := appRoute("api", api.Route{Host: "a.test", Path: "/api", Port: 80})
 	newHost := appRoute("shop", api.Route{Host: "b.test", Port: 80})
-	for name, c := range map[string]struct{ document, local, want routes }{
+	for name, c := range map[string]struct{ serverTable, local, want routes }{
 		"unlisted route is served":  {nil, routes{current}, routes{current}},
-		"document decides conflict": {routes{current}, routes{conflicting, current}, routes{current}},
+		"server decides conflict":   {routes{current}, routes{conflicting, current}, routes{current}},
 		"new port waits for commit": {routes{newPort}, routes{current}, routes{current}},
 		"new path waits for commit": {routes{current, newPath}, routes{current}, routes{current}},
 		"new host waits for commit": {routes{current, newHost}, routes{current}, routes{current}},
@@ -61,7 +61,7 @@ func TestTablePrecedence(t *testing.T) {
 		for _, r := range c.local {
 			local[r.App] = append(local[r.App], r)
 		}
-		if got := buildTable(state.Routes{Routes: c.document}, local).routes; !slices.Equal(got, c.want) {
+		if got := buildTable(state.Routes{Routes: c.serverTable}, local).routes; !slices.Equal(got, c.want) {
 			t.Errorf("%s: routes = %v, want %v", name, got, c.want)
 		}
 	}
@@ -74,22 +74,22 @@ func TestGatewayTableHasTheRoutesOfOtherNodes(t *testing.T) {
 	redirect := appRoute("shop", api.Route{Host: "b.test", Redirect: "https://a.test"})
 	sameHost := appRoute("api", api.Route{Host: "a.test", Path: "/api", Port: 80})
 	orphan := appRoute("orphan", shop.Route)
-	for name, c := range map[string]struct{ document, local, want routes }{
+	for name, c := range map[string]struct{ serverTable, local, want routes }{
 		"remote app":                {routes{shop, redirect}, nil, routes{shop, redirect}},
 		"host shared with local":    {routes{shop, sameHost}, routes{sameHost}, routes{sameHost, shop}},
 		"new path waits for commit": {routes{shop, sameHost}, nil, routes{shop}},
 		"local revision wins":       {routes{shop}, routes{newPort}, routes{newPort}},
-		"document decides conflict": {routes{shop}, routes{orphan}, routes{shop}},
+		"server decides conflict":   {routes{shop}, routes{orphan}, routes{shop}},
 	} {
 		local := map[string]routes{}
 		for _, r := range c.local {
 			local[r.App] = append(local[r.App], r)
 		}
-		doc := state.Routes{
-			Settings: api.IngressSettings{Enabled: true}, Routes: c.document,
+		serverTable := state.Routes{
+			Settings: api.IngressSettings{Enabled: true}, Routes: c.serverTable,
 			Mesh: &api.MeshRoutes{Gateway: true, Apps: map[string][]string{"home": {"shop"}}},
 		}
-		if got := buildTable(doc, local).routes; !slices.Equal(got, c.want) {
+		if got := buildTable(serverTable, local).routes; !slices.Equal(got, c.want) {
 			t.Errorf("%s: routes = %v, want %v", name, got, c.want)
 		}
 	}

@@ -13,17 +13,19 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// A renderedConfig is the table and configuration for one value of Manager.version.
+// A renderedConfig is the routing table and Caddy configuration that were computed for
+// one value of Manager.version.
 type renderedConfig struct {
 	version      int
 	table        table
 	mesh         caddy.Mesh
-	backends     []upstream.Backend // all that need local upstream files, sorted
+	backends     []upstream.Backend // backends that need local upstream files, sorted
 	gatewayPools []upstream.Backend // backends of table; nil unless the node is a gateway
 	config       caddy.Config
 }
 
-// gatewayBackends returns the backends that need gateway pools. r may be nil.
+// gatewayBackends returns the backends for which a gateway maintains endpoint pools
+// that include other nodes. r may be nil.
 func (r *renderedConfig) gatewayBackends() []upstream.Backend {
 	if r == nil {
 		return nil
@@ -76,19 +78,19 @@ func (m *Manager) load(ctx context.Context, force bool) (reloaded bool, err erro
 // render returns the desired configuration. The caller must hold m.loadMu.
 func (m *Manager) render() (*renderedConfig, error) {
 	m.mu.Lock()
-	version, doc, network, local := m.version, m.doc, m.mesh, maps.Clone(m.routes)
+	version, serverTable, network, local := m.version, m.serverTable, m.mesh, maps.Clone(m.routes)
 	listenErr := m.listenErr
 	aliases := slices.Concat(slices.Collect(maps.Values(m.aliases))...)
 	m.mu.Unlock()
 	if m.rendered != nil && m.rendered.version == version {
 		return m.rendered, nil
 	}
-	r := &renderedConfig{version: version, mesh: meshConfig(doc, network)}
+	r := &renderedConfig{version: version, mesh: meshConfig(serverTable, network)}
 	if listenErr != nil {
 		r.mesh.Address = netip.Addr{}
 	}
-	if doc.Settings.Enabled {
-		r.table = buildTable(doc, local)
+	if serverTable.Settings.Enabled {
+		r.table = buildTable(serverTable, local)
 	}
 	// A gateway's listener has all backends of the table, so that its configuration
 	// does not depend on which apps run on the gateway itself.
@@ -106,7 +108,8 @@ func (m *Manager) render() (*renderedConfig, error) {
 	}
 	r.mesh.Backends = r.backends
 	var err error
-	if r.config, err = caddy.Render(m.cfg.Dir, doc.Settings, r.table.routes, r.table.certs, r.mesh); err != nil {
+	r.config, err = caddy.Render(m.cfg.Dir, serverTable.Settings, r.table.routes, r.table.certs, r.mesh)
+	if err != nil {
 		return nil, err
 	}
 	m.rendered = r
@@ -133,16 +136,18 @@ func (m *Manager) createFiles(r *renderedConfig) (err error) {
 			err = errors.Join(err, m.gateway.SetLocal(app, m.localPools(app)))
 		}
 	}
-	// Caddy needs its current pools until it has loaded r.
+	// Also keep the pools of the configuration that Caddy is serving, because Caddy uses
+	// them until it has loaded r.
 	return errors.Join(err, m.gateway.SetBackends(r.gatewayBackends(), m.serving.gatewayBackends()))
 }
 
-// awaitsPools reports whether an app is deployed but has not been observed since
-// the proxy was enabled or the agent started. The caller must hold m.mu.
+// awaitsPools reports whether an app has routes, but its endpoints have not been set
+// since the proxy was enabled or the agent started. The caller must hold m.mu.
 func (m *Manager) awaitsPools(app string) bool { return len(m.routes[app]) > 0 && m.pools[app] == nil }
 
-// localPools returns the pools of an app. Until it has been observed, they are
-// those that the previous agent process left. The caller must hold m.mu.
+// localPools returns the endpoints on this node of each of an app's backends. Until the
+// app's endpoints have been set, it reads them from the upstream files that the previous
+// agent process left. The caller must hold m.mu.
 func (m *Manager) localPools(app string) map[upstream.Backend]upstream.Pool {
 	if !m.awaitsPools(app) {
 		return m.pools[app]

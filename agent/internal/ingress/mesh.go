@@ -19,9 +19,11 @@ import (
 )
 
 const (
-	// maxReloadDelay is how long a gateway postpones its reload while it holds requests.
+	// maxReloadDelay is the longest that a gateway postpones reloading Caddy while Caddy
+	// is holding requests (delaying them until another node is ready again).
 	maxReloadDelay = 8 * time.Second
-	// pauseCheckInterval exceeds the interval at which Caddy retries a waiting request.
+	// pauseCheckInterval is how often reload checks for held requests. It is longer
+	// than the interval at which Caddy retries a held request.
 	pauseCheckInterval = 250 * time.Millisecond
 )
 
@@ -31,9 +33,10 @@ type MeshNetwork struct {
 	Peers   []api.MeshPeer
 }
 
-// SetMesh replaces the mesh network. Call it once the address exists and, at
-// startup, before [Manager.Run], so that a running Caddy is not reloaded. Until the
-// first call, a Caddy that has a mesh listener is left as it is.
+// SetMesh replaces the mesh network. Call it only after n.Address has been assigned to
+// the interface. At startup, call it before [Manager.Run], so that a Caddy process
+// that is already running is not reloaded. Until the first call, the Manager does not
+// reconfigure a Caddy process that has a mesh listener.
 func (m *Manager) SetMesh(n MeshNetwork) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,7 +80,7 @@ func (m *Manager) MeshProxyHealth() api.IngressHealth {
 // configuration must not be changed.
 func (m *Manager) checkMeshListener(ctx context.Context) error {
 	m.mu.Lock()
-	address, known, inMesh := m.mesh.Address, m.meshKnown, m.doc.Mesh != nil
+	address, known, inMesh := m.mesh.Address, m.meshKnown, m.serverTable.Mesh != nil
 	m.mu.Unlock()
 	var listenErr error
 	if address.IsValid() || inMesh && !known {
@@ -102,16 +105,16 @@ func (m *Manager) checkMeshListener(ctx context.Context) error {
 func (m *Manager) hasGateways() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return len(meshConfig(m.doc, m.mesh).Gateways) > 0
+	return len(meshConfig(m.serverTable, m.mesh).Gateways) > 0
 }
 
-func isGateway(doc state.Routes) bool {
-	return doc.Settings.Enabled && doc.Mesh != nil && doc.Mesh.Gateway
+func isGateway(serverTable state.Routes) bool {
+	return serverTable.Settings.Enabled && serverTable.Mesh != nil && serverTable.Mesh.Gateway
 }
 
 // meshConfig returns the mesh part of Caddy's configuration, without backends.
-func meshConfig(doc state.Routes, network MeshNetwork) caddy.Mesh {
-	mesh := caddy.Mesh{Address: network.Address, Gateway: isGateway(doc)}
+func meshConfig(serverTable state.Routes, network MeshNetwork) caddy.Mesh {
+	mesh := caddy.Mesh{Address: network.Address, Gateway: isGateway(serverTable)}
 	for _, p := range network.Peers {
 		address, err := netip.ParseAddr(p.Address)
 		if err != nil || !p.Gateway {
@@ -120,27 +123,28 @@ func meshConfig(doc state.Routes, network MeshNetwork) caddy.Mesh {
 		if p.ServesNode {
 			mesh.Gateways = append(mesh.Gateways, address)
 		}
-		if mesh.Gateway && slices.Contains(doc.Mesh.ChallengePeers, p.NodeID) {
+		if mesh.Gateway && slices.Contains(serverTable.Mesh.ChallengePeers, p.NodeID) {
 			mesh.ChallengePeers = append(mesh.ChallengePeers, address)
 		}
 	}
 	return mesh
 }
 
-// gatewayNodes returns the peers of a gateway and the nodes that have its apps.
-func gatewayNodes(doc state.Routes, network MeshNetwork) (nodes []gateway.Node) {
-	if !isGateway(doc) {
+// gatewayNodes returns this gateway's mesh peers, and the nodes whose apps it serves
+// but that are not peers. It returns nil if this node is not a gateway.
+func gatewayNodes(serverTable state.Routes, network MeshNetwork) (nodes []gateway.Node) {
+	if !isGateway(serverTable) {
 		return nil
 	}
 	isPeer := map[string]bool{}
 	for _, p := range network.Peers {
 		address, _ := netip.ParseAddr(p.Address) // an invalid address makes the node unreachable
-		apps, listed := doc.Mesh.Apps[p.NodeID]
+		apps, listed := serverTable.Mesh.Apps[p.NodeID]
 		// A node that is not a gateway is a peer only of the gateways that serve it.
 		nodes = append(nodes, gateway.Node{ID: p.NodeID, Address: address, Served: listed || !p.Gateway, Apps: apps})
 		isPeer[p.NodeID] = true
 	}
-	for id, apps := range doc.Mesh.Apps {
+	for id, apps := range serverTable.Mesh.Apps {
 		if !isPeer[id] {
 			nodes = append(nodes, gateway.Node{ID: id, Served: true, Apps: apps})
 		}
@@ -151,11 +155,12 @@ func gatewayNodes(doc state.Routes, network MeshNetwork) (nodes []gateway.Node) 
 // updatePeers passes the current peers to the gateway and the probe server, without
 // waiting for a reload. The caller must hold m.mu.
 func (m *Manager) updatePeers() {
-	m.gateway.SetNodes(m.mesh.Address, gatewayNodes(m.doc, m.mesh))
-	m.probeServer.SetGateways(meshConfig(m.doc, m.mesh).Gateways)
+	m.gateway.SetNodes(m.mesh.Address, gatewayNodes(m.serverTable, m.mesh))
+	m.probeServer.SetGateways(meshConfig(m.serverTable, m.mesh).Gateways)
 }
 
-// prepare creates the runtime directory and, in the mesh, the socket for probes.
+// prepare creates the runtime directory and, if the node is in the mesh, the socket
+// on which it responds to the probes of gateways.
 func (m *Manager) prepare(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -198,8 +203,8 @@ func (m *Manager) publishReadiness() {
 }
 
 // reload loads a configuration without failing the requests that cross the mesh. It
-// withdraws all backends first, so that the node's gateways use other nodes or hold
-// their requests.
+// first reports this node as paused, so that its gateways send requests to other
+// nodes or hold them until the reload is done.
 //
 // A reload also fails the requests that this Caddy is holding, so a gateway waits
 // until it is holding none. If two gateways that serve each other pause at once, one
@@ -228,8 +233,9 @@ func (m *Manager) reload(ctx context.Context, r *renderedConfig) error {
 		}
 		m.cfg.Log.Info("ingress configuration loaded", "routes", len(r.table.routes), "rejected", len(r.table.rejected))
 		m.setLoaded(r)
-		// The old listener drops a request on a connection that it accepted but that was
-		// never used. Wait until the gateways have closed such connections.
+		// A gateway may still have a connection that Caddy accepted before the reload and
+		// that has not carried a request yet. Caddy would drop a request sent on it, so
+		// stay paused until the gateways have closed their idle connections.
 		if polled {
 			retry.Sleep(ctx, caddy.IdleTimeout)
 		}

@@ -33,11 +33,13 @@ import (
 // use that as their gateway's address.
 var gatewayPeer = api.MeshPeer{NodeID: "gateway", Address: "127.0.0.1", Gateway: true, ServesNode: true}
 
-var lastHost atomic.Int32
+// meshAddressCount is the number of addresses that newMeshAddress has returned.
+var meshAddressCount atomic.Int32
 
+// newMeshAddress returns a loopback address that is unique to this process and call.
 func newMeshAddress() netip.Addr {
 	pid := os.Getpid()
-	return netip.AddrFrom4([4]byte{127, byte(1 + pid%250), byte(pid / 250), byte(1 + lastHost.Add(1))})
+	return netip.AddrFrom4([4]byte{127, byte(1 + pid%250), byte(pid / 250), byte(1 + meshAddressCount.Add(1))})
 }
 
 func must(t *testing.T, err error) {
@@ -47,6 +49,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// unrestricted is a node that has no limit on its access tier.
 type unrestricted struct{}
 
 func (unrestricted) Tier() *int { return nil }
@@ -61,9 +64,9 @@ type testNode struct {
 	stop    func()
 	reloads reloadCounter
 
-	document state.Routes
-	network  MeshNetwork
-	apps     map[string]*instance
+	serverTable state.Routes
+	network     MeshNetwork
+	apps        map[string]*instance
 }
 
 // reloadCounter is a log writer that counts a Manager's reloads.
@@ -83,8 +86,8 @@ func newTestNode(t *testing.T, name string) *testNode {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	n := &testNode{
 		t: t, name: name, dir: caddy.RuntimeDir(filepath.Join(dir, "run")), apps: map[string]*instance{},
-		document: state.Routes{Seq: 1, Mesh: &api.MeshRoutes{}},
-		network:  MeshNetwork{Address: newMeshAddress(), Peers: []api.MeshPeer{gatewayPeer}},
+		serverTable: state.Routes{Seq: 1, Mesh: &api.MeshRoutes{}},
+		network:     MeshNetwork{Address: newMeshAddress(), Peers: []api.MeshPeer{gatewayPeer}},
 	}
 	must(t, n.dir.Prepare())
 	must(t, os.Mkdir(filepath.Join(dir, "run", "caddy"), 0o700))
@@ -109,7 +112,7 @@ func (n *testNode) start() {
 		Dir: n.dir, Launcher: caddy.NewLauncher(n.t.TempDir(), n.dir, nil), Node: unrestricted{},
 		Log: slog.New(slog.NewTextHandler(&n.reloads, nil)),
 	})
-	m.SetDocument(n.document)
+	m.SetServerTable(n.serverTable)
 	m.SetMesh(n.network)
 	for app, inst := range n.apps {
 		m.SetRoutes(app, []api.AppRoute{inst.route})
@@ -133,10 +136,11 @@ func (n *testNode) restartAgent() {
 	}
 }
 
-// sync applies the node's document and network, and waits until Caddy has them.
+// sync passes n.serverTable and n.network to the Manager, and waits until Caddy has
+// loaded the resulting configuration.
 func (n *testNode) sync() {
 	n.t.Helper()
-	n.SetDocument(n.document)
+	n.SetServerTable(n.serverTable)
 	n.SetMesh(n.network)
 	_, err := n.reconcile(n.t.Context(), false)
 	must(n.t, err)
@@ -146,17 +150,18 @@ func (n *testNode) peer() api.MeshPeer {
 	return api.MeshPeer{NodeID: n.name, Address: n.network.Address.String()}
 }
 
-// newGateway returns a gateway that has the routes of apps and serves nodes.
+// newGateway returns a gateway that forwards requests for the given apps to the given
+// nodes.
 func newGateway(t *testing.T, apps []string, nodes ...*testNode) *testNode {
 	g := newTestNode(t, "gateway")
 	address := g.network.Address.String()
-	g.document.Settings = api.IngressSettings{
+	g.serverTable.Settings = api.IngressSettings{
 		Enabled: true, HTTPAddress: address + ":7481", HTTPSAddress: address + ":7482",
 	}
 	placement := map[string][]string{}
-	g.document.Mesh, g.network.Peers = &api.MeshRoutes{Gateway: true, Apps: placement}, nil
+	g.serverTable.Mesh, g.network.Peers = &api.MeshRoutes{Gateway: true, Apps: placement}, nil
 	for _, app := range apps {
-		g.document.Routes = append(g.document.Routes, routeOf(app, 80))
+		g.serverTable.Routes = append(g.serverTable.Routes, routeOf(app, 80))
 	}
 	for _, n := range nodes {
 		g.network.Peers, placement[n.name] = append(g.network.Peers, n.peer()), apps
@@ -169,7 +174,7 @@ func routeOf(app string, port int) api.AppRoute {
 	return appRoute(app, api.Route{Host: app + ".test", Port: port, TLS: api.TLSNone})
 }
 
-// An instance responds with its name.
+// An instance is a fake app container: an HTTP server that responds with its name.
 type instance struct {
 	*httptest.Server
 	name     string
@@ -232,6 +237,7 @@ func (n *testNode) deploy(app, name string, port int) *instance {
 
 func (i *instance) kill() { i.Config.Close() }
 
+// retire drains and stops the app's current instance, if any.
 func (n *testNode) retire(app string) {
 	if old := n.apps[app]; old != nil {
 		n.Drain(n.t.Context(), app, old.name, time.Minute)
@@ -263,7 +269,7 @@ func client(source, address string) *http.Transport {
 }
 
 func (n *testNode) client() *http.Transport {
-	return client("127.0.0.9", n.document.Settings.HTTPAddress)
+	return client("127.0.0.9", n.serverTable.Settings.HTTPAddress)
 }
 
 func send(t *testing.T, c *http.Transport, method, url string, header http.Header) (*http.Response, error) {

@@ -39,13 +39,13 @@ func TestGatewayForwardsRequests(t *testing.T) {
 		wantResponse(t, c, "http://shop.test/v1/status?version=0&wait_ms=0", header, "200 shop-1")
 	}
 	if hosts, _ := member.TakeTraffic(); hosts != nil {
-		t.Errorf("the node counted %v, want nothing", hosts)
+		t.Errorf("the member node recorded traffic for hosts %v, want none", hosts)
 	}
 	if report, _ := member.report(); report.Health != nil || report.Routes != nil || !member.MeshProxyHealth().Ready {
 		t.Errorf("report = %+v and health = %+v, want only a healthy mesh proxy", report, member.MeshProxyHealth())
 	}
 
-	// Streams pass through without buffering, and outlast a reload of the node.
+	// Streams pass through without buffering, and survive a reload of the node's proxy.
 	stream, err := send(t, c, http.MethodGet, "http://shop.test/stream", nil)
 	must(t, err)
 	defer stream.Body.Close()
@@ -63,7 +63,7 @@ func TestGatewayForwardsRequests(t *testing.T) {
 	}
 }
 
-func TestMeshListenerAdmitsOnlyServingGateways(t *testing.T) {
+func TestMeshListenerAcceptsOnlyTheNodesOwnGateways(t *testing.T) {
 	t.Parallel()
 	member := newTestNode(t, "member")
 	member.network.Peers = append(member.network.Peers,
@@ -110,7 +110,7 @@ func TestNoRequestFailsDuringRolloutsAndRestarts(t *testing.T) {
 	wantResponse(t, g.client(), "http://shop.test/", nil, "200 shop-4")
 }
 
-func TestGatewayReachesAReplacedBackend(t *testing.T) {
+func TestNoRequestFailsWhenARoutedServiceIsRenamed(t *testing.T) {
 	t.Parallel()
 	member := newTestNode(t, "member")
 	g := newGateway(t, []string{"shop"}, member)
@@ -147,7 +147,7 @@ func TestNoRequestFailsWhileAppsMove(t *testing.T) {
 	finish()
 }
 
-func TestGatewayPostponesItsReloadForANode(t *testing.T) {
+func TestGatewayPostponesItsReloadWhileHoldingRequests(t *testing.T) {
 	t.Parallel()
 	member := newTestNode(t, "member")
 	g := newGateway(t, []string{"shop", "blog"}, member)
@@ -162,7 +162,7 @@ func TestGatewayPostponesItsReloadForANode(t *testing.T) {
 	response := make(chan string)
 	go func() { response <- fetch(t, g.client(), http.MethodPost, "http://shop.test/", nil) }()
 	time.Sleep(100 * time.Millisecond)
-	g.document.Routes = g.document.Routes[:1]
+	g.serverTable.Routes = g.serverTable.Routes[:1]
 	g.sync()
 	if got := <-response; got != "200 shop-1" {
 		t.Errorf("a held request = %q, want 200", got)
@@ -251,7 +251,7 @@ func TestGatewayFailsOver(t *testing.T) {
 	g.startLoad("shop")()
 }
 
-func TestChallengesAreOfferedToEachPeer(t *testing.T) {
+func TestACMEChallengesAreForwardedToEachPeer(t *testing.T) {
 	t.Parallel()
 	g := newGateway(t, nil)
 	dead := api.MeshPeer{NodeID: "dead", Address: newMeshAddress().String()}
@@ -266,12 +266,12 @@ func TestChallengesAreOfferedToEachPeer(t *testing.T) {
 		io.WriteString(w, r.Host+" "+r.Header.Get("Beckon-Backend"))
 	}))
 	for _, p := range []api.MeshPeer{dead, other.peer(), {NodeID: "owner", Address: owner.String()}} {
-		p.Gateway, g.document.Mesh = true, &api.MeshRoutes{
-			Gateway: true, ChallengePeers: append(g.document.Mesh.ChallengePeers, p.NodeID),
+		p.Gateway, g.serverTable.Mesh = true, &api.MeshRoutes{
+			Gateway: true, ChallengePeers: append(g.serverTable.Mesh.ChallengePeers, p.NodeID),
 		}
 		g.network.Peers = append(g.network.Peers, p)
 	}
-	g.document.Routes = []api.AppRoute{appRoute("shop", api.Route{Host: "shop.internal", Port: 80})}
+	g.serverTable.Routes = []api.AppRoute{appRoute("shop", api.Route{Host: "shop.internal", Port: 80})}
 	g.sync()
 
 	const path = "/.well-known/acme-challenge/"
@@ -307,7 +307,7 @@ func TestMeshPortInUseDoesNotAffectIngress(t *testing.T) {
 	}
 }
 
-func TestLostDocumentsLeaveTheGatewayAlone(t *testing.T) {
+func TestGatewayKeepsServingWithoutStoredRoutesOrPeers(t *testing.T) {
 	t.Parallel()
 	member := newTestNode(t, "member")
 	g := newGateway(t, []string{"shop"}, member)
@@ -318,9 +318,9 @@ func TestLostDocumentsLeaveTheGatewayAlone(t *testing.T) {
 
 	withoutRoutes, withoutPeers := New(g.cfg), New(g.cfg)
 	if withoutRoutes.SetMesh(g.network); withoutRoutes.Enabled() {
-		t.Error("Enabled() = true without a routes document")
+		t.Error("Enabled() = true without the server's routing table")
 	}
-	withoutPeers.SetDocument(g.document)
+	withoutPeers.SetServerTable(g.serverTable)
 	defer withoutPeers.closeLogs()
 	if _, err := withoutPeers.reconcile(t.Context(), false); err == nil {
 		t.Error("reconcile() = nil without the peers")

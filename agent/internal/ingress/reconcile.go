@@ -27,7 +27,8 @@ var errTierTooLow = errors.New("ingress requires tier 3: raise the node's tier, 
 // Run reconciles Caddy until ctx is done. Caddy keeps running afterward.
 func (m *Manager) Run(ctx context.Context) error {
 	defer m.closeLogs()
-	for m.document().Seq == 0 && ctx.Err() == nil { // leave Caddy alone if the document was lost
+	// If the stored routing table was lost, leave Caddy alone until the server sends one.
+	for m.currentServerTable().Seq == 0 && ctx.Err() == nil {
 		m.wakeup.Wait(ctx, time.Hour)
 	}
 	var wg sync.WaitGroup
@@ -55,7 +56,7 @@ func (m *Manager) closeLogs() {
 // Sync reconciles Caddy now. If a certificate could not be issued, it forces a
 // reload, which makes Caddy try again.
 func (m *Manager) Sync(ctx context.Context) (res api.SyncRoutesResult, err error) {
-	if !m.document().Settings.Enabled {
+	if !m.currentServerTable().Settings.Enabled {
 		return res, errors.New("ingress is not enabled on this node")
 	}
 	report, _ := m.report()
@@ -73,11 +74,11 @@ func (m *Manager) Sync(ctx context.Context) (res api.SyncRoutesResult, err error
 func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded bool, err error) {
 	m.reconcileMu.Lock()
 	defer m.reconcileMu.Unlock()
-	doc := m.document()
+	serverTable := m.currentServerTable()
 	if !m.Enabled() {
-		return false, m.stop(ctx, doc)
+		return false, m.stop(ctx, serverTable)
 	}
-	startErr := m.ensureRunning(ctx, doc)
+	startErr := m.ensureRunning(ctx, serverTable)
 	// If a new image is unavailable, the old Caddy still needs route changes.
 	if reloaded, err = m.load(ctx, forceReload); startErr != nil {
 		err = startErr
@@ -85,8 +86,8 @@ func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded boo
 	m.mu.Lock()
 	status, hosts := m.status, m.loaded.hosts
 	m.mu.Unlock()
-	if err == nil && doc.Settings.Enabled {
-		status.Certificates = m.certs.check(ctx, doc.Settings.WithDefaults().HTTPSAddress, hosts)
+	if err == nil && serverTable.Settings.Enabled {
+		status.Certificates = m.certs.check(ctx, serverTable.Settings.WithDefaults().HTTPSAddress, hosts)
 		if status.InternalCA == "" || reloaded {
 			status.InternalCA, _ = m.admin.InternalCA(ctx) // tried again next time
 		}
@@ -95,11 +96,11 @@ func (m *Manager) reconcile(ctx context.Context, forceReload bool) (reloaded boo
 		return reloaded, ctx.Err()
 	}
 	status.Health, status.Proxy = healthOf(err), m.cfg.Launcher.Source()
-	m.publish(doc, status)
+	m.publish(serverTable, status)
 	return reloaded, err
 }
 
-func (m *Manager) stop(ctx context.Context, doc state.Routes) error {
+func (m *Manager) stop(ctx context.Context, serverTable state.Routes) error {
 	m.probeServer.Close()
 	err := m.cfg.Launcher.Stop(ctx)
 	if err == nil && m.needsProxy() && !m.tierAllowsIngress() {
@@ -114,22 +115,22 @@ func (m *Manager) stop(ctx context.Context, doc state.Routes) error {
 	if err != nil {
 		status.Health = healthOf(err)
 	}
-	m.publish(doc, status)
+	m.publish(serverTable, status)
 	return err
 }
 
-func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
+func (m *Manager) ensureRunning(ctx context.Context, serverTable state.Routes) error {
 	err := m.prepare(ctx)
 	if err != nil {
 		return err
 	}
-	m.loadMu.Lock() // a load interrupts the admin API
+	m.loadMu.Lock() // loading a configuration restarts Caddy's admin server
 	err = m.admin.Ping(ctx)
 	m.loadMu.Unlock()
 	if err == nil {
 		m.lastContact = time.Now()
 	}
-	image := doc.Settings.Image
+	image := serverTable.Settings.Image
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -138,31 +139,34 @@ func (m *Manager) ensureRunning(ctx context.Context, doc state.Routes) error {
 		return err
 	}
 	if h := m.health(); err != nil && (h == nil || h.Ready) {
-		m.publish(doc, api.IngressReport{
+		m.publish(serverTable, api.IngressReport{
 			Health: &api.IngressHealth{Reason: api.IngressStarting, Message: "Caddy is starting"},
 		})
 	}
 	if err := m.cfg.Launcher.Start(ctx, image); err != nil {
 		return err
 	}
-	m.probeServer.ResetGateways() // gateways cannot confirm a status until Caddy is configured
+	// Do not wait for mesh gateways to confirm route changes: they cannot poll this
+	// node until the new Caddy is configured.
+	m.probeServer.ResetGateways()
 	return nil
 }
 
-// publish records the outcome of applying doc.
-func (m *Manager) publish(doc state.Routes, status api.IngressReport) {
+// publish records the outcome of applying serverTable.
+func (m *Manager) publish(serverTable state.Routes, status api.IngressReport) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := status.Health
 	if h != nil && !h.Ready && h.Reason != api.IngressStarting && !reflect.DeepEqual(h, m.proxyHealth) {
 		m.cfg.Log.Error("ingress is not ready", "reason", h.Reason, "err", h.Message)
 	}
-	if m.proxyHealth = h; !doc.Settings.Enabled && (doc.Mesh != nil || m.mesh.Address.IsValid()) {
-		status = api.IngressReport{} // the mesh reports this proxy's health
+	if m.proxyHealth = h; !serverTable.Settings.Enabled && (serverTable.Mesh != nil || m.mesh.Address.IsValid()) {
+		// Caddy runs only for the mesh, so its health is part of the mesh report.
+		status = api.IngressReport{}
 	}
-	status.Settings = doc.Settings
-	if doc.Seq != m.statusSeq || !reflect.DeepEqual(status, m.status) {
-		m.status, m.statusSeq = status, doc.Seq
+	status.Settings = serverTable.Settings
+	if serverTable.Seq != m.statusSeq || !reflect.DeepEqual(status, m.status) {
+		m.status, m.statusSeq = status, serverTable.Seq
 		m.changed.Notify()
 	}
 }

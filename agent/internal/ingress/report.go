@@ -14,7 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// report returns the current status. ok is false until a document was applied.
+// report returns the current status. ok is false until a routing table from
+// the server has been applied.
 func (m *Manager) report() (report api.IngressReport, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -70,8 +71,8 @@ func (r *Reporter) Run(ctx context.Context) error {
 	})
 }
 
-// limitSize makes a report fit in a request. It shortens messages before it drops
-// entries, which the server then shows as pending.
+// limitSize makes a report fit in a request. It first shortens the messages. If that
+// is not enough, it drops routes and certificates, which the server then shows as pending.
 func limitSize(r api.IngressReport) api.IngressReport {
 	fits := func() bool {
 		data, _ := json.Marshal(r) // serverclient.Call reports an encoding error

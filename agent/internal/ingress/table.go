@@ -19,35 +19,37 @@ import (
 type table struct {
 	routes   []api.AppRoute
 	rejected []api.RouteStatus
-	hosts    map[string]api.Route   // a route of each host
+	hosts    map[string]api.Route   // by host name: any one of that host's routes
 	owners   map[string]string      // app names by route key
-	certs    map[string]api.KeyPair // the usable ones, by name
+	certs    map[string]api.KeyPair // valid uploaded certificates, by name
 }
 
-// buildTable combines the server's document with the routes of each app's current
-// revision. Invalid or conflicting routes are rejected without affecting the rest.
+// buildTable combines the routing table from the server with local, which maps each
+// app on this node to the routes of its current revision. Invalid or conflicting
+// routes are rejected without affecting the rest.
 //
-// The revisions take precedence, so that routes change together with instances
-// and without the server. The document resolves conflicts between apps that have the
-// same route, and adds the hosts of an app's first deploy, which respond with 503
-// while their certificates are issued. On a gateway, it also supplies the routes of
-// the apps on other nodes.
-func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
+// The local routes take precedence, so that routes change together with instances,
+// even if the server is unreachable. The server's table decides which app gets a
+// route that several apps have. It also adds the hosts of an app's first deploy,
+// which respond with 503 while their certificates are issued, and, on a gateway, the
+// routes of the apps on other nodes.
+func buildTable(serverTable state.Routes, local map[string][]api.AppRoute) table {
 	t := table{hosts: map[string]api.Route{}, owners: map[string]string{}, certs: map[string]api.KeyPair{}}
-	for _, c := range doc.Certificates {
+	for _, c := range serverTable.Certificates {
 		if _, err := tls.X509KeyPair([]byte(c.Certificate), []byte(c.PrivateKey)); err == nil {
 			t.certs[c.Name] = c
 		}
 	}
-	inDocument := map[api.AppRoute]bool{}
-	for _, r := range doc.Routes {
-		inDocument[r] = true
+	inServerTable := map[api.AppRoute]bool{}
+	for _, r := range serverTable.Routes {
+		inServerTable[r] = true
 	}
-	var confirmed, unconfirmed []api.AppRoute
+	var confirmed, unconfirmed []api.AppRoute // local routes that are, or are not, in serverTable
+	// The keys of localKeys are pairs of app name and route key.
 	servedHosts, localKeys := map[string]bool{}, map[[2]string]bool{}
 	for _, app := range slices.Sorted(maps.Keys(local)) {
 		for _, r := range local[app] {
-			if servedHosts[r.Host], localKeys[[2]string{app, r.Key()}] = true, true; inDocument[r] {
+			if servedHosts[r.Host], localKeys[[2]string{app, r.Key()}] = true, true; inServerTable[r] {
 				confirmed = append(confirmed, r)
 			} else {
 				unconfirmed = append(unconfirmed, r)
@@ -55,13 +57,13 @@ func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 		}
 	}
 	var remote []api.AppRoute
-	isRemote := remoteApps(doc)
-	for _, r := range doc.Routes {
+	isRemote := remoteApps(serverTable)
+	for _, r := range serverTable.Routes {
 		if isRemote[r.App] && !localKeys[[2]string{r.App, r.Key()}] {
 			remote, servedHosts[r.Host] = append(remote, r), true
 		}
 	}
-	firstDeploy := slices.DeleteFunc(slices.Clone(doc.Routes), func(r api.AppRoute) bool {
+	firstDeploy := slices.DeleteFunc(slices.Clone(serverTable.Routes), func(r api.AppRoute) bool {
 		return len(local[r.App]) > 0 || r.Redirect != "" || servedHosts[r.Host] || servedHosts[caddy.WildcardOf(r.Host)]
 	})
 	for _, r := range slices.Concat(confirmed, remote, unconfirmed, firstDeploy) {
@@ -73,10 +75,10 @@ func buildTable(doc state.Routes, local map[string][]api.AppRoute) table {
 }
 
 // remoteApps returns the set of apps that a gateway serves from other nodes.
-func remoteApps(doc state.Routes) map[string]bool {
+func remoteApps(serverTable state.Routes) map[string]bool {
 	set := map[string]bool{}
-	if isGateway(doc) {
-		for _, apps := range doc.Mesh.Apps {
+	if isGateway(serverTable) {
+		for _, apps := range serverTable.Mesh.Apps {
 			for _, app := range apps {
 				set[app] = true
 			}

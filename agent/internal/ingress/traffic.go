@@ -18,11 +18,11 @@ import (
 // 100,000 requests per second.
 const logPollInterval = 500 * time.Millisecond
 
-// TakeTraffic returns the requests that finished since the last call for the
-// busiest hosts, and the number of other hosts. hosts is nil if ingress is
-// disabled. See PROTOCOL.md, "Metrics".
+// TakeTraffic returns per-host counts of the requests that finished since the last
+// call, and resets them. It includes only the busiest hosts; omitted is the number of
+// hosts left out. hosts is nil if ingress is disabled. See PROTOCOL.md, "Metrics".
 func (m *Manager) TakeTraffic() (hosts []api.HostTraffic, omitted int) {
-	if !m.document().Settings.Enabled || !m.Enabled() {
+	if !m.currentServerTable().Settings.Enabled || !m.Enabled() {
 		return nil, 0
 	}
 	return m.traffic.take()
@@ -32,7 +32,7 @@ func (m *Manager) TakeTraffic() (hosts []api.HostTraffic, omitted int) {
 type trafficCounter struct {
 	mu     sync.Mutex
 	log    *caddy.Log[caddy.AccessEntry]
-	hosts  map[string]api.Route // nil until the routes are known, and after close
+	hosts  map[string]api.Route // by host name; nil until the routes are known, and after close
 	counts map[string]api.HostTraffic
 }
 

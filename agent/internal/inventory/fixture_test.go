@@ -66,9 +66,10 @@ type fixture struct {
 	views      []kubewatch.Resources // every view returned to the syncer
 	// The server.
 	model    model
-	requests []string // last element of each path
-	// fault is called with the last element of the path. It calls apply to deliver
-	// the request, and returns a response or an error.
+	requests []string // last element of each request's URL path
+	// fault, if set, intercepts each request. name is the last element of the URL path.
+	// It may call apply to deliver the request to the fake server, and returns a value
+	// that respond accepts.
 	fault func(r *http.Request, name string, apply func() any) any
 }
 
@@ -160,7 +161,8 @@ func (f *fixture) failOn(failing string, err any) {
 	})
 }
 
-// requestsIn waits and returns the requests since the last call.
+// requestsIn waits for d and returns the names of the requests that were sent since
+// the previous call.
 func (f *fixture) requestsIn(d time.Duration) (requests []string) {
 	time.Sleep(d)
 	synctest.Wait()
@@ -278,14 +280,16 @@ func (f *fixture) serve(name, id string, body []byte) any {
 	return result
 }
 
-// model is the server's side of PROTOCOL.md, "Inventory".
+// model is a fake implementation of the server's side of the inventory protocol. See
+// PROTOCOL.md, "Inventory".
 type model struct {
-	t                testingT
-	scope            api.InventoryScope
-	snapshots        int
-	pending, visible snapshot
-	frozen           bool // the visible snapshot refuses deltas
-	status           api.InventoryStatus
+	t         testingT
+	scope     api.InventoryScope
+	snapshots int
+	pending   snapshot // being uploaded
+	visible   snapshot // last committed
+	frozen    bool     // deltas are rejected until a new snapshot is committed
+	status    api.InventoryStatus
 }
 
 type snapshot struct {

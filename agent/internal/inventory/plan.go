@@ -80,7 +80,8 @@ func decode(batch []change) (updated []api.KubeResource, deleted []api.KubeResou
 // checkLimits returns an error if the server would not store that many resources.
 func checkLimits(resources kubewatch.Resources) error {
 	const advice = "exclude namespaces or pause collectors"
-	// The messages omit the actual figures, or each change would cause a new status.
+	// The messages omit the current count and size. Otherwise every change in the
+	// cluster would change the message, and with it the agent's reported status.
 	if len(resources) > api.MaxInventoryResources {
 		return fmt.Errorf("the inventory exceeds %d resources; %s", api.MaxInventoryResources, advice)
 	}

@@ -32,7 +32,10 @@ const (
 
 var errDelayed = errors.New("the upload of the inventory is delayed")
 
-// A session synchronizes the inventory for one scope.
+// A session keeps the server's inventory of a Kubernetes cluster up to date for one
+// [api.InventoryScope], which selects the resources to collect. It uploads a full
+// snapshot and then deltas. Each upload is built from a [kubewatch.View], a
+// point-in-time copy of the watched resources.
 type session struct {
 	cfg        Config
 	scope      api.InventoryScope
@@ -80,7 +83,7 @@ func (s *session) sync(ctx context.Context) (time.Duration, error) {
 	view := s.cfg.Watcher.View()
 	tooLarge := checkLimits(view.Resources)
 	if tooLarge == nil {
-		s.plan(view)
+		s.prepareUpload(view)
 		if err := s.finishUpload(ctx); err != nil {
 			return 0, err
 		}
@@ -90,7 +93,7 @@ func (s *session) sync(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if required && s.snapshotID != "" {
-		s.restart(api.Errorf(api.SnapshotRequired, "the server does not hold the reported inventory"))
+		s.scheduleSnapshot(api.Errorf(api.SnapshotRequired, "the server does not hold the reported inventory"))
 	}
 	delay := time.Until(s.nextStatus)
 	if s.snapshotID == "" && view.Complete && tooLarge == nil {
@@ -99,8 +102,10 @@ func (s *session) sync(ctx context.Context) (time.Duration, error) {
 	return delay, nil
 }
 
-// plan prepares the upload of a view, unless it must wait for a snapshot.
-func (s *session) plan(view kubewatch.View) {
+// prepareUpload sets s.upload to the changes that bring the server up to date with
+// view. It prepares nothing if a new snapshot is required but cannot start yet,
+// because view is incomplete or the retry delay has not passed.
+func (s *session) prepareUpload(view kubewatch.View) {
 	// A kind that could not be listed before needs a new snapshot, so that its
 	// resources appear all at once.
 	if !slices.Equal(view.Listed, s.synced.Listed) {
@@ -118,8 +123,9 @@ func (s *session) plan(view kubewatch.View) {
 func (s *session) finishUpload(ctx context.Context) error {
 	for s.upload != nil {
 		if time.Since(s.upload.started) >= slowUpload && !time.Now().Before(s.nextStatus) {
-			// The response is ignored, because the server may have applied a
-			// request that it has not confirmed.
+			// Ignore a demand for a new snapshot in the response. The server may have
+			// applied an upload request whose response was lost, so the reported
+			// snapshot ID or sequence number may be out of date.
 			if _, err := s.report(ctx, s.upload.view.Collectors, errDelayed); err != nil {
 				return err
 			}
@@ -130,7 +136,7 @@ func (s *session) finishUpload(ctx context.Context) error {
 		}
 		switch err := send(ctx, s.upload); {
 		case retry.IsRejected(err), retry.IsTooLarge(err), errors.Is(err, api.ScopeChanged):
-			s.restart(err)
+			s.scheduleSnapshot(err)
 		case err != nil:
 			return err
 		}
@@ -190,8 +196,9 @@ func (s *session) sendDelta(ctx context.Context, u *upload) error {
 	return nil
 }
 
-// restart schedules a new snapshot after the server or a proxy rejected a request.
-func (s *session) restart(cause error) {
+// scheduleSnapshot discards the current snapshot and schedules a new one, with backoff,
+// after the server or a proxy rejected a request.
+func (s *session) scheduleSnapshot(cause error) {
 	s.dropSnapshot()
 	if time.Since(s.nextSnapshot) > 2*maxSnapshotDelay {
 		s.snapshotDelay = 0
@@ -214,8 +221,8 @@ func (s *session) dropSnapshot() {
 	s.snapshotID, s.seq, s.synced, s.upload = "", 0, kubewatch.View{}, nil
 }
 
-// report sends the status if it is due or has changed, apart from its sequence
-// number. It returns whether the server asked for a snapshot.
+// report sends the status if it is due, or if any field other than the sequence
+// number has changed. It returns whether the server asked for a snapshot.
 func (s *session) report(ctx context.Context, collectors []api.CollectorStatus, problem error) (bool, error) {
 	status := api.InventoryStatus{SnapshotID: s.snapshotID, Seq: s.seq, Collectors: collectors}
 	if problem != nil {

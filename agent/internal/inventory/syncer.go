@@ -1,8 +1,8 @@
 // Package inventory sends a Kubernetes cluster's resources to the server, as a
 // snapshot followed by deltas.
 //
-// There is no queue of events. Each delta is the difference between the watcher's
-// current view and the one that the server holds, so changes are coalesced and
+// There is no queue of events. Each delta is the difference between the cluster's
+// current resources and those last sent to the server, so changes are coalesced and
 // memory stays bounded while the server is unreachable. See PROTOCOL.md,
 // "Inventory".
 package inventory
@@ -42,7 +42,7 @@ type Syncer struct {
 	// stepMu is a lock that is held during a step and acquired before mu. It is a
 	// channel because testing/synctest cannot wait for a sync.Mutex.
 	stepMu  chan struct{}
-	session *session // guarded by stepMu; nil until there is a scope
+	session *session // guarded by stepMu; nil until SetScope is called
 
 	mu            sync.Mutex
 	scope         *api.InventoryScope
@@ -55,9 +55,10 @@ func NewSyncer(cfg Config) *Syncer {
 	return &Syncer{cfg: cfg, stepMu: make(chan struct{}, 1), cancelStep: func() {}}
 }
 
-// SetScope applies the scope of a verified configuration and passes it to the
-// watcher. If the scope has changed, it cancels the request in progress and waits
-// for it, so nothing outside the scope is sent after it returns.
+// SetScope sets which resources are collected and sent, and passes that scope to the
+// watcher. The scope must come from a verified configuration. If it has changed,
+// SetScope cancels the request in progress and waits for it to finish, so nothing
+// outside the new scope is sent after SetScope returns.
 //
 // Call it for every new configuration, even with the same scope, because the
 // server may have discarded the snapshot. Calls must not overlap.

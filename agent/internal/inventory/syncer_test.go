@@ -16,8 +16,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// runSynced runs a test after a snapshot with one pod has been committed.
-func runSynced(t *testing.T, test func(*testing.T, *fixture)) {
+// runAfterInitialSync runs a test after a snapshot with one pod has been committed.
+//
+// These tests identify each request by the last element of its URL path.
+func runAfterInitialSync(t *testing.T, test func(*testing.T, *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := start(t)
 		defer f.stop()
@@ -35,7 +37,7 @@ func count(requests []string, name string) int {
 }
 
 func TestOneChangeSendsOneDelta(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.setPod(podKey("pod-0"), "Error")
 		f.wantRequests(5*time.Second, "deltas")
 		f.wantCurrent()
@@ -45,7 +47,7 @@ func TestOneChangeSendsOneDelta(t *testing.T) {
 }
 
 func TestDeltasAreRateLimited(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		for i := range 1000 {
 			f.setPod(podKey("pod-0"), fmt.Sprint(i))
 			time.Sleep(10 * time.Millisecond)
@@ -58,7 +60,7 @@ func TestDeltasAreRateLimited(t *testing.T) {
 }
 
 func TestChangesDuringAnOutageAreCoalesced(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.setFault(func(*http.Request, string, func() any) any { return errConnectionLost })
 		for i := range 100 {
 			f.setPods(3, fmt.Sprint(i))
@@ -75,7 +77,7 @@ func TestChangesDuringAnOutageAreCoalesced(t *testing.T) {
 }
 
 func TestFailingUploadIsReported(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.failOn("deltas", api.Errorf(api.Internal, "failure"))
 		f.setPods(1, "Error")
 		if f.requestsIn(2 * statusInterval); f.status().Error != errDelayed.Error() {
@@ -93,18 +95,19 @@ func TestSnapshotWaitsForCollectors(t *testing.T) {
 		f.syncer.SetScope(fullScope)
 		f.wantRequests(90*time.Second, "status", "status")
 
-		f.update(func() { f.complete = true }) // HTTP 403
+		f.update(func() { f.complete = true }) // as if listing pods failed with HTTP 403
 		f.wantRequests(5*time.Second, "snapshots", "commit", "status")
 
-		// The list must not become visible in parts, as it would with deltas.
+		// Once the pods are listed, they must be sent as a new snapshot. With deltas,
+		// the server would show a partial list.
 		f.update(func() { f.listed, f.collector.State = true, api.CollectorRunning })
 		f.wantRequests(5*time.Second, "snapshots", "chunks", "chunks", "chunks", "commit", "status")
 		f.wantCurrent()
 	})
 }
 
-func TestRecoveryIsReportedAfterItsChanges(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+func TestCollectorRecoveryIsReportedAfterPendingDeltas(t *testing.T) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.update(func() { f.collector.State = api.CollectorFailing })
 		f.wantRequests(5*time.Second, "status")
 		f.setPods(501, "Error")
@@ -114,8 +117,8 @@ func TestRecoveryIsReportedAfterItsChanges(t *testing.T) {
 	})
 }
 
-func TestStatusDetectsRestore(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+func TestStatusRequestDetectsServerRestore(t *testing.T) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.locked(func() { f.model.visible = snapshot{} })
 		f.wantRequests(statusInterval, "status", "snapshots", "chunks", "commit", "status")
 		f.wantCurrent()
@@ -123,7 +126,7 @@ func TestStatusDetectsRestore(t *testing.T) {
 }
 
 func TestSetScopeCancelsTheUpload(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.setFault(func(r *http.Request, _ string, _ func() any) any {
 			<-r.Context().Done()
 			return r.Context().Err()
@@ -154,7 +157,7 @@ func TestRefusedSnapshotsBackOff(t *testing.T) {
 		{"snapshots", api.UpgradeRequired, false},
 	}
 	for _, tt := range tests {
-		runSynced(t, func(t *testing.T, f *fixture) {
+		runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 			f.failOn(tt.request, api.Errorf(tt.code, "refused"))
 			f.locked(func() { f.model.frozen = true })
 			for i := range 360 {
@@ -177,7 +180,7 @@ func TestRefusedSnapshotsBackOff(t *testing.T) {
 // The scope can change and change back without the agent receiving the intermediate
 // scope.
 func TestNewConfigurationEndsTheBackoff(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.locked(func() { f.model.setScope(scopeWithoutShop) })
 		f.requestsIn(time.Hour)
 		f.locked(func() { f.model.setScope(fullScope) })
@@ -188,7 +191,7 @@ func TestNewConfigurationEndsTheBackoff(t *testing.T) {
 }
 
 func TestBatchesShrinkToFitAProxy(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.setFault(func(r *http.Request, _ string, apply func() any) any {
 			if r.ContentLength > 20_000 {
 				return http.StatusRequestEntityTooLarge
@@ -202,7 +205,7 @@ func TestBatchesShrinkToFitAProxy(t *testing.T) {
 }
 
 func TestOversizedInventoryIsReported(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		before, large := maps.Clone(f.pods), strings.Repeat("x", 1<<20)
 		f.update(func() {
 			for i := range api.MaxInventoryBytes >> 20 {
@@ -219,7 +222,7 @@ func TestOversizedInventoryIsReported(t *testing.T) {
 }
 
 func TestRevocationStopsTheLoop(t *testing.T) {
-	runSynced(t, func(t *testing.T, f *fixture) {
+	runAfterInitialSync(t, func(t *testing.T, f *fixture) {
 		f.failOn("deltas", api.Errorf(api.NodeRevoked, "revoked"))
 		f.setPods(1, "Error")
 		f.wantRequests(time.Hour, "deltas")

@@ -17,7 +17,7 @@ import (
 const (
 	// Timeout limits each command, including its wait for the xtables lock.
 	Timeout = 20 * time.Second
-	// ChainPrefix starts the name of each chain of every agent.
+	// ChainPrefix is the prefix of the names of all chains that Beckon agents create.
 	ChainPrefix = "BECKON-"
 )
 

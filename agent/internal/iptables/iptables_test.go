@@ -17,7 +17,7 @@ func TestRelevantRules(t *testing.T) {
 	}
 }
 
-func TestInstallMovesJumpsOnlyIfFirst(t *testing.T) {
+func TestInstallMovesJumpsToTopOnlyIfFirstIsSet(t *testing.T) {
 	current := []string{"-A INPUT -j DROP", "-A INPUT -j BECKON-a"}
 	const fill = "-A BECKON-a -j ACCEPT; "
 	for first, want := range map[bool]string{

@@ -45,7 +45,8 @@ func newFirewall(namespace string, log *slog.Logger) *firewall {
 
 func hexHash(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 
-// bridgeName returns an interface name of the maximum length, 15 characters.
+// bridgeName returns the name of a database's bridge interface. It has 15 characters,
+// the maximum length of an interface name.
 func (f *firewall) bridgeName(databaseID string) string {
 	return (f.bridgePrefix + hexHash(databaseID))[:15]
 }
@@ -116,7 +117,7 @@ func forwardingRules(rules []string, bridgePrefix string) string {
 	}), "\n")
 }
 
-// hasDropRule reports whether a rule drops some traffic to an interface.
+// hasDropRule reports whether any of the rules drops traffic to the named interface.
 func hasDropRule(rules []string, name string) bool {
 	return slices.ContainsFunc(rules, func(rule string) bool {
 		return strings.Contains(rule, " -o "+name+" ") && strings.HasSuffix(rule, " -j DROP")

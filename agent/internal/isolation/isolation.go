@@ -29,17 +29,17 @@ type Config struct {
 	Tier       *int           // the node's tier as set at join time; nil means no limit
 	Namespace  string         // namespace of the agent's apps
 	Engine     *docker.Driver // a driver for the [ProbeNamespace]
-	ResultFile string         // path at which a passing result is stored
+	ResultFile string         // file that caches the last successful self-check
 	Status     *status.Tracker
-	Heartbeat  loop.Signal // notified when the result changes
+	Heartbeat  loop.Signal // notified when the isolation status changes
 	Log        *slog.Logger
 }
 
 // ProbeNamespace returns the namespace of an agent's probe containers.
 func ProbeNamespace(agentNamespace string) string { return agentNamespace + "-probe" }
 
-// Manager maintains the firewall rules and publishes the result of the
-// self-check in the status tracker.
+// Manager maintains the firewall rules and runs the self-check, which tests the
+// isolation with probe containers. It publishes the result in the status tracker.
 type Manager struct {
 	cfg         Config
 	unsupported error // why this agent can never offer managed databases

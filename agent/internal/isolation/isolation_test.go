@@ -56,7 +56,7 @@ func TestBridgeNames(t *testing.T) {
 	}
 }
 
-func TestForwardingRulesIgnoreDeploys(t *testing.T) {
+func TestForwardingRulesOmitPerNetworkAndUnrelatedRules(t *testing.T) {
 	base := []string{"-A FORWARD -j DOCKER-USER", "-A DOCKER-USER -j RETURN"}
 	for rule, wantChange := range map[string]bool{
 		"-A DOCKER-ISOLATION-STAGE-2 -o br-0123456789ab -j DROP": false,
@@ -73,6 +73,8 @@ func TestForwardingRulesIgnoreDeploys(t *testing.T) {
 	}
 }
 
+// A failed self-check is retried with backoff. "a" and "b" stand for different hashes
+// of the check's inputs: the engine's boot ID and the firewall rules.
 func TestSelfCheckSchedule(t *testing.T) {
 	now := time.Now()
 	var r result

@@ -13,7 +13,8 @@ const (
 	maxRetryInterval  = 10 * time.Minute
 )
 
-// result is the outcome of a self-check. The zero value is always due.
+// result is the outcome of a self-check, which uses probe containers to verify that
+// networks are isolated. For the zero value, a new self-check is always due.
 type result struct {
 	inputs   string // hash of the engine's boot ID and the firewall rules at the time
 	err      error

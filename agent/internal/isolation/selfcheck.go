@@ -44,8 +44,9 @@ var containerRoles = []role{database, linkedApp, unlinkedApp}
 
 type connection struct{ from, to role }
 
-// allowed lists the connections that must succeed. Each role connects to itself,
-// which shows that a blocked connection had a working client and listener.
+// allowed lists the connections that must succeed. Each role connects to itself to
+// show that its client and listener work. Otherwise, a broken probe would look like a
+// connection that the firewall blocked.
 var allowed = []connection{
 	{host, host},
 	{database, database},
@@ -134,7 +135,7 @@ func (m *Manager) checkExistingNetworks(ctx context.Context) error {
 type probes struct {
 	engine     *docker.Driver
 	namespace  string
-	containers map[role]string // IDs
+	containers map[role]string // container IDs
 	addresses  map[role]string // listeners, as IP:PORT
 }
 

@@ -16,8 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// retention is how long an entry is kept after it has finished, been confirmed
-// and expired. During that time its result can be resent.
+// retention is how long an entry is kept, counted from the latest of three times: when
+// the command finished, when the server confirmed its result and when the command
+// expired. During that time the result can be resent.
 const retention = 7 * 24 * time.Hour
 
 var (

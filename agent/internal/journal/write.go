@@ -7,7 +7,7 @@ import (
 )
 
 // writeErrorTTL is how long a failed write is remembered. It exceeds the longest
-// retry delay, so the error persists until the write succeeds.
+// retry delay, so the error stays visible for as long as retries keep failing.
 const writeErrorTTL = time.Minute
 
 type writeFailure struct {

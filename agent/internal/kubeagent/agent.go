@@ -30,7 +30,8 @@ type Agent struct {
 	network netconf.Network
 	kube    *kubeapi.Client
 	// settingsHash is a hash of the server URL, token, CA pin and proxy settings. A
-	// change allows an immediate retry after a rejection.
+	// change to any of them lets an agent that the server has rejected try again
+	// immediately.
 	settingsHash string
 }
 
@@ -70,8 +71,8 @@ func (a *Agent) Logger() *slog.Logger { return a.log }
 // Run joins if necessary and then runs until ctx is done, when it returns nil. It
 // retries during outages of the server and of the Kubernetes API.
 //
-// An error states the reason and the fix, and never contains the approval code. It
-// is [api.NodeRevoked] if the cluster was revoked.
+// A returned error explains the cause and how to fix it, and never contains the
+// approval code. It is [api.NodeRevoked] if the cluster was revoked.
 func (a *Agent) Run(ctx context.Context) error {
 	if err := a.run(ctx); ctx.Err() == nil {
 		return err
@@ -111,8 +112,8 @@ func (a *Agent) run(ctx context.Context) error {
 	return err
 }
 
-// retryKube calls op until it succeeds, fails permanently or ctx is done. It adds the
-// fix to a permanent error.
+// retryKube calls op until it succeeds, fails permanently or ctx is done. It adds
+// recovery instructions to a permanent error.
 func (a *Agent) retryKube(ctx context.Context, op func() error) error {
 	for failures := 1; ; failures++ {
 		err := op()

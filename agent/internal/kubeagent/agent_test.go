@@ -23,8 +23,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
-// testConfig returns the settings of a pod whose Secret exists, and a counter of
-// connections to its server. The server does not match the CA pin.
+// testConfig creates an identity Secret and a fake Beckon server. It returns an agent
+// config that uses both, and a counter of connections to the server. The server's
+// certificate does not match the config's CA pin, so every join fails.
 func testConfig(t *testing.T, kube *kubetest.Server) (Config, *atomic.Int32) {
 	connections := new(atomic.Int32)
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
@@ -43,7 +44,7 @@ func testConfig(t *testing.T, kube *kubetest.Server) (Config, *atomic.Int32) {
 	}, connections
 }
 
-// wantFailure runs a pod and checks that it exits with an error that contains want.
+// wantFailure runs an agent and checks that it exits with an error that contains want.
 func wantFailure(t *testing.T, cfg Config, want string) {
 	t.Helper()
 	agent, err := New(cfg)
@@ -70,7 +71,7 @@ func TestRestartsDoNotRepeatARejectedJoin(t *testing.T) {
 	}
 }
 
-func TestNewProxyCAEndsTheWaitAfterARejection(t *testing.T) {
+func TestNewProxyCAAllowsImmediateRetryOfRejectedJoin(t *testing.T) {
 	cfg, connections := testConfig(t, kubetest.New(t))
 	cfg.Network.ProxyCA = filepath.Join(t.TempDir(), "ca.crt")
 	for i := range 2 {

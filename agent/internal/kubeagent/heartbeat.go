@@ -14,7 +14,7 @@ import (
 // heartbeatAgent implements heartbeat.Agent for a cluster. It does not use the
 // Kubernetes API, so heartbeats continue during an outage of that API.
 type heartbeatAgent struct {
-	capacity api.HeartbeatRequest // as seen by the container; the server does not show it
+	capacity api.HeartbeatRequest // CPU, memory and disk of the container; the server does not show them
 	tier     int
 	info     *clusterInfo
 	scope    *scopeEnforcer
@@ -50,9 +50,9 @@ func (h *heartbeatAgent) HandleResponse(_ api.HeartbeatResponse, sentHello bool)
 	return nil
 }
 
-// RecordAttempt stops the agent if it has lost its identity, so that the pod's status
-// shows the problem. A superseded pod exits before the server would report it as a
-// duplicate.
+// RecordAttempt stops the agent if the server rejects its identity, so that the pod's
+// status shows the problem. It also stops the agent if another pod has taken over the
+// identity Secret, before the server would report the two pods as duplicates.
 func (h *heartbeatAgent) RecordAttempt(err error) {
 	switch {
 	case rejectsIdentity(err):

@@ -20,7 +20,8 @@ const (
 	infoRetryInterval = 30 * time.Second
 )
 
-// clusterInfo maintains the description of the cluster for the hello.
+// clusterInfo keeps the cluster's UID and version up to date. The agent reports them in
+// [api.Hello], the self-description that it includes in some heartbeats.
 type clusterInfo struct {
 	kube      *kubeapi.Client
 	heartbeat *status.HeartbeatTrigger
@@ -44,8 +45,8 @@ func (c *clusterInfo) Run(ctx context.Context) error {
 	return nil
 }
 
-// refresh requests a hello if the description has changed. A value that cannot be
-// read stays as it was.
+// refresh reads the cluster's UID and version. If either has changed, the next
+// heartbeat includes an [api.Hello]. A value that cannot be read stays as it was.
 func (c *clusterInfo) refresh(ctx context.Context) {
 	uid, uidErr := c.kube.ClusterUID(ctx)
 	version, versionErr := c.kube.Version(ctx)

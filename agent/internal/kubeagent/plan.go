@@ -12,7 +12,8 @@ import (
 )
 
 // rejectionDelay is how long a restarted agent avoids contacting the server after a
-// rejection. It exceeds the kubelet's longest restart backoff of five minutes.
+// failure that a retry would not fix ([kubestate.Rejection]). It exceeds the kubelet's
+// longest restart backoff of five minutes.
 const rejectionDelay = 15 * time.Minute
 
 // shouldJoin reports whether the agent must join instead of using its stored identity.
@@ -39,7 +40,7 @@ func shouldJoin(s kubestate.State, cfg Config, settingsHash string, now time.Tim
 
 // rejectsIdentity reports whether a heartbeat failed, even after any attempt to renew
 // the certificate, because the server does not accept the node. Unlike a revocation,
-// that can change when the server is restored.
+// such a rejection can end when the server is restored from a backup.
 func rejectsIdentity(err error) bool {
 	return errors.Is(err, api.NodeUnknown) || errors.Is(err, api.CertificateExpired) ||
 		errors.Is(err, api.CertificateInvalid)

@@ -14,6 +14,8 @@ func TestShouldJoin(t *testing.T) {
 	now := time.Now()
 	joined := kubestate.State{Identity: new(state.Identity), TokenSHA256: hash("old")}
 	revoked := kubestate.State{Revocation: new(state.Revocation), TokenSHA256: hash("old")}
+	// ignored records that a join with the current settings has failed and must not be
+	// repeated. "current" is the settings hash that is passed to shouldJoin.
 	ignored := func(s kubestate.State) kubestate.State {
 		s.IgnoredSettings = "current"
 		return s

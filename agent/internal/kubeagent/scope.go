@@ -8,16 +8,17 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// scopeFields are the config fields that narrow the scope.
+// scopeFields are the config fields that narrow the inventory scope, which determines
+// the Kubernetes resources that the agent collects.
 var scopeFields = []string{"tier", "paused_collectors", "excluded_namespaces"}
 
 // scopeSetter is implemented by the inventory syncer. After SetScope returns, the
 // syncer sends nothing outside the scope.
 type scopeSetter interface{ SetScope(api.InventoryScope) }
 
-// scopeEnforcer passes the scope in the signed config to the inventory once the
-// cluster is approved. It does not use the stored config, which may be out of date.
-// It is safe for concurrent use.
+// scopeEnforcer passes the inventory scope from the server's signed config to the
+// inventory syncer once the cluster is approved. It does not use the stored config,
+// which may be out of date. It is safe for concurrent use.
 type scopeEnforcer struct {
 	maxTier   int // highest access tier that the Helm release allows
 	inventory scopeSetter
@@ -45,7 +46,7 @@ func (e *scopeEnforcer) ObserveConfig(_, config api.Config) {
 	}
 }
 
-// approve permits collection.
+// approve records that the cluster is approved, which allows collection to start.
 func (e *scopeEnforcer) approve() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

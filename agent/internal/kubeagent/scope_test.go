@@ -16,7 +16,7 @@ func newEnforcer(maxTier int) (*scopeEnforcer, *scopeRecorder) {
 	return &scopeEnforcer{maxTier: maxTier, inventory: r, log: slog.New(slog.DiscardHandler)}, r
 }
 
-func observe(t *testing.T, e *scopeEnforcer, document string) {
+func applyConfig(t *testing.T, e *scopeEnforcer, document string) {
 	t.Helper()
 	var config api.Config
 	if err := api.Unmarshal([]byte(document), &config); err != nil {
@@ -27,7 +27,7 @@ func observe(t *testing.T, e *scopeEnforcer, document string) {
 
 func TestCollectionNeedsApprovalAndConfig(t *testing.T) {
 	e, inventory := newEnforcer(1)
-	observe(t, e, `{"digest": "a", "tier": 2}`)
+	applyConfig(t, e, `{"digest": "a", "tier": 2}`)
 	if inventory.last != nil {
 		t.Errorf("scope before approval = %+v, want none", inventory.last)
 	}
@@ -45,11 +45,11 @@ func TestUnreadableScopeCollectsNothing(t *testing.T) {
 	e, inventory := newEnforcer(2)
 	e.approve()
 	for _, field := range []string{`"tier": 9`, `"paused_collectors": "pods"`, `"excluded_namespaces": [1]`} {
-		observe(t, e, `{"digest": "a", "log_level": "unknown"}`)
+		applyConfig(t, e, `{"digest": "a", "log_level": "unknown"}`)
 		if inventory.last.Tier != 2 || e.enforcedDigest() != "a" {
 			t.Fatalf("scope = %+v, digest %q; want tier 2 and a", inventory.last, e.enforcedDigest())
 		}
-		observe(t, e, `{"digest": "b", `+field+`}`)
+		applyConfig(t, e, `{"digest": "b", `+field+`}`)
 		if inventory.last.Tier != 0 || e.enforcedDigest() != "" {
 			t.Errorf("%s: scope = %+v, digest %q; want tier 0 and none", field, inventory.last, e.enforcedDigest())
 		}

@@ -70,14 +70,16 @@ func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
 		Agent: agent, Node: node, Status: transport, Trigger: trigger, Renewer: renewer, Router: router,
 		Client: client, Runner: runner, Jitter: a.jitter.Fork("heartbeat"), Clock: time.Now, Log: a.log,
 	})
-	// The log is the only place that shows the approval code, so no level may hide it.
+	// The log is the only place that shows the approval code, so the reminder has
+	// its own logger, which ignores the configured log level.
 	reminder := enroll.NewApprovalReminder(node, slog.New(slog.NewTextHandler(a.cfg.LogOutput, nil)))
 
 	tasks, tasksCtx := loop.NewGroup(ctx)
 	defer tasks.Stop()
 	tasks.Start(heartbeats, info)
-	// The config must reflect the tier in this process's hello. Waiting also means
-	// that a rejected agent sends few requests.
+	// Start the other loops only once the server has accepted a heartbeat. The first
+	// heartbeat reports this process's access tier, which the config fetched from the
+	// server must reflect. Waiting also means that a rejected agent sends few requests.
 	select {
 	case <-tasksCtx.Done():
 	case <-agent.connected:
@@ -90,7 +92,8 @@ func (a *Agent) serve(ctx context.Context, store *kubestate.Store) error {
 	return cmp.Or(tasks.Wait(), context.Cause(ctx))
 }
 
-// loadNode returns the stored node, addressed to the configured server.
+// loadNode returns the stored node. If the configured server URL has changed, it
+// replaces the stored URL.
 func (a *Agent) loadNode(store *kubestate.Store) *state.Node {
 	stored := store.State()
 	id, cached := *stored.Identity, stored.Cached

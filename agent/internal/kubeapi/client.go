@@ -22,7 +22,8 @@ const Timeout = 5 * time.Second
 // for a mutating and a validating webhook that both reach their default timeout of 10s.
 const WriteTimeout = 25 * time.Second
 
-// Client makes the agent's requests that are not part of the inventory.
+// Client makes the agent's Kubernetes API requests, other than those that list and
+// watch resources for the cluster inventory.
 type Client struct {
 	rest    rest.Interface
 	dynamic dynamic.Interface

@@ -71,11 +71,13 @@ cluster was revoked; run "helm upgrade" with a new token to join again.`,
 			&urfave.StringFlag{
 				Name: "service-account-dir", Value: kubeapi.DefaultServiceAccountDir,
 				EnvVars: []string{"BECKON_SERVICE_ACCOUNT_DIR"},
-				Usage:   "Read the token and ca.crt of the Kubernetes API from `DIR`",
+				Usage: "Read the service account's token and ca.crt files, used to access the " +
+					"Kubernetes API, from `DIR`",
 			},
 			&urfave.StringFlag{
 				Name: "termination-log", EnvVars: []string{"BECKON_TERMINATION_LOG"},
-				Usage: "Write the reason for a failure to `FILE`, which the pod's status shows",
+				Usage: "If the agent fails, write the reason to `FILE` so that Kubernetes shows it " +
+					"in the pod's status",
 			},
 			netflags.Transport(),
 		}, netflags.Proxy()...),

@@ -24,8 +24,8 @@ var ErrUnreadable = errors.New("unreadable agent state")
 // State is the contents of the Secret. Its pointers refer to immutable values.
 type State struct {
 	Format int `json:"format"`
-	// Session belongs to the last process that opened the Secret. Only that process
-	// may write it.
+	// Session identifies the last agent process that opened the Secret. Only that
+	// process may write to the Secret.
 	Session string `json:"session"`
 
 	// Identity is nil before the first join and after a revocation. Its approval code
@@ -41,8 +41,9 @@ type State struct {
 	PendingJoin *PendingJoin      `json:"pending_join,omitempty"`
 	Revocation  *state.Revocation `json:"revocation,omitempty"`
 	Rejection   *Rejection        `json:"rejection,omitempty"`
-	// IgnoredSettings identifies the settings of a join that failed while the agent
-	// had an identity. That join is not repeated.
+	// IgnoredSettings is a hash of the connection settings with which a join failed
+	// while the agent already had an identity. The agent does not try to join again
+	// while its settings have this hash.
 	IgnoredSettings string `json:"ignored_settings,omitempty"`
 }
 
@@ -55,7 +56,7 @@ type PendingJoin struct {
 
 // Rejection records a failure that an immediate retry would not fix.
 type Rejection struct {
-	Settings string    `json:"settings"`       // identifies the connection settings in use
+	Settings string    `json:"settings"`       // hash of the connection settings that failed
 	Code     api.Code  `json:"code,omitempty"` // empty unless the error came from the server
 	Message  string    `json:"message"`        // the reason and the fix
 	At       time.Time `json:"at"`

@@ -42,9 +42,9 @@ type Store struct {
 	state  State                      // as last written
 }
 
-// Open reads an existing Secret and starts a new agent session in it. That proves
-// that the Secret is writable, and stops any earlier process from writing it. The
-// Store is usable until ctx is done.
+// Open reads an existing Secret and writes a new agent session ID to it. The write
+// proves that the Secret is writable, and stops any earlier process from writing it.
+// The Store is usable until ctx is done.
 //
 // It returns [ErrUnreadable] or an error of the Kubernetes API.
 func Open(ctx context.Context, client *kubeapi.Client, namespace, name string) (*Store, error) {
@@ -125,8 +125,8 @@ func (s *Store) JoinKey(tokenSHA256 string) (key state.Key, err error) {
 	return key, s.Update(func(st *State) { st.PendingJoin = &PendingJoin{TokenSHA256: tokenSHA256, Key: key.PEM} })
 }
 
-// CompleteJoin replaces everything that belongs to an earlier node with the
-// validated identity that the token was exchanged for.
+// CompleteJoin stores id, the validated identity that the server issued for the join
+// token with the given hash. It discards all state from any earlier join.
 func (s *Store) CompleteJoin(id *state.Identity, tokenSHA256 string) error {
 	return s.Update(func(st *State) {
 		*st = State{
@@ -153,8 +153,9 @@ func (s *Store) SaveIdentity(id *state.Identity) error {
 func (s *Store) PruneIdentities() error { return nil }
 
 // SaveCachedState implements [state.Store]. To avoid periodic writes, it does not
-// store the transport fallback, and stores the config's sequence number only if the
-// config has changed. Replaying a document that equals the current one has no effect.
+// store cached.TransportFallback, and stores the config's sequence number only if the
+// config has changed. The sequence number prevents replays of older configs, and a
+// replay of a config that equals the current one has no effect.
 func (s *Store) SaveCachedState(cached state.CachedState) error {
 	return s.Update(func(st *State) {
 		st.Cached.Server = cached.Server

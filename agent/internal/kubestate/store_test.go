@@ -103,7 +103,8 @@ func (f fixture) join() (*kubestate.Store, state.Key) {
 	return store, key
 }
 
-// keyText returns the part of a key that is not escaped in JSON.
+// keyText returns the first base64 line of a PEM key. Unlike the whole key, it has no
+// newlines for JSON to escape, so tests can search for it in the stored state.
 func keyText(key state.Key) string { return strings.Split(key.PEM, "\n")[1] }
 
 func TestNewPodTakesOverTheSession(t *testing.T) {
@@ -216,7 +217,7 @@ func TestUnreadableStateIsNotReplaced(t *testing.T) {
 	}
 }
 
-func TestWritesOutlastAdmissionWebhooks(t *testing.T) {
+func TestWritesSucceedDespiteSlowAdmissionWebhooks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := fixture{t, kubetest.NewInMemory(t)}
 		f.server.Apply(kubetest.Secret("default", "identity"))

@@ -41,21 +41,21 @@ func shorten(r *api.KubeResource, limit int) {
 	}
 	switch {
 	case r.Node != nil:
-		cut(limit, &r.Node.Roles)
+		truncateLists(limit, &r.Node.Roles)
 	case r.Workload != nil:
-		cut(limit, &r.Workload.Images)
+		truncateLists(limit, &r.Workload.Images)
 	case r.Pod != nil:
-		cut(limit, &r.Pod.Containers)
+		truncateLists(limit, &r.Pod.Containers)
 	case r.Service != nil:
-		cut(limit, &r.Service.ExternalAddresses, &r.Service.Ports)
+		truncateLists(limit, &r.Service.ExternalAddresses, &r.Service.Ports)
 	case r.Ingress != nil:
-		cut(limit, &r.Ingress.Hosts, &r.Ingress.Addresses)
+		truncateLists(limit, &r.Ingress.Hosts, &r.Ingress.Addresses)
 	case r.VolumeClaim != nil:
-		cut(limit, &r.VolumeClaim.AccessModes)
+		truncateLists(limit, &r.VolumeClaim.AccessModes)
 	}
 }
 
-func cut[T any](limit int, lists ...*[]T) {
+func truncateLists[T any](limit int, lists ...*[]T) {
 	for _, list := range lists {
 		*list = (*list)[:min(len(*list), limit)]
 	}

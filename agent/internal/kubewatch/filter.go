@@ -28,7 +28,8 @@ func newFilter(kind api.KubeKindInfo, excluded []string) filter {
 }
 
 // selector returns a field selector that avoids downloading excluded objects. It
-// may be incomplete, so callers must also check each object.
+// covers only the first maxSelectorTerms namespaces, so callers must also check each
+// object with [filter.excludes].
 func (f filter) selector() string {
 	var terms []fields.Selector
 	for _, namespace := range f.excluded[:min(len(f.excluded), maxSelectorTerms)] {

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// A decoded object takes about ten times the size of its JSON.
+	// List pages are small because a decoded object takes about ten times as much
+	// memory as its JSON.
 	pageSize    = 100
 	pageTimeout = time.Minute
 
@@ -29,19 +30,21 @@ const (
 	watchDuration = 2 * time.Minute
 	watchTimeout  = 15 * time.Second
 
-	// A collector counts as recovered once a watch has been open this long. The API server
-	// reports some errors as the first event of a watch.
+	// An informer's last failure is cleared once a watch has been open this long.
+	// Opening the watch is not enough, because the API server reports some errors
+	// as its first event.
 	recoveryDelay = time.Second
 )
 
-// An informer keeps a store up to date with one kind. It is both the source and
-// the destination of a [cache.Reflector]. Unlike with a shared informer, no queue
-// lies between them, so a list replaces the store's contents atomically.
+// An informer keeps a store up to date with the Kubernetes objects of one kind. It is
+// both the ListerWatcher and the store of a [cache.Reflector]. Unlike client-go's shared
+// informer, it has no queue between the reflector and the store, so a list replaces
+// the store's contents atomically.
 type informer struct {
 	kind      api.KubeKindInfo
 	filter    filter
 	client    dynamic.ResourceInterface
-	pageSlots chan struct{}
+	pageSlots chan struct{} // semaphore that limits the list requests of all informers
 	store     *store
 	watches   sync.WaitGroup
 }
@@ -100,7 +103,7 @@ func (in *informer) readPage(ctx context.Context, list *metav1.List) error {
 		return err
 	}
 	for _, item := range page.Items {
-		if e, ok := in.reduce(&item); ok {
+		if e, ok := in.toEntry(&item); ok {
 			list.Items = append(list.Items, runtime.RawExtension{Object: e})
 		}
 	}
@@ -184,9 +187,9 @@ func (in *informer) fail(ctx context.Context, verb string, cause error) error {
 	return err
 }
 
-// reduce projects an unstructured object. It returns false if the object is
-// excluded or cannot be part of an inventory.
-func (in *informer) reduce(obj any) (entry, bool) {
+// toEntry converts an unstructured object to an entry with only its allow-listed
+// fields. It returns false if the object is excluded or cannot be part of an inventory.
+func (in *informer) toEntry(obj any) (entry, bool) {
 	object := value{obj.(*unstructured.Unstructured).Object}
 	if in.filter.excludes(object) {
 		return entry{}, false
@@ -206,7 +209,7 @@ func (in *informer) Add(obj any) error { return in.Update(obj) }
 
 // Update implements [cache.ReflectorStore].
 func (in *informer) Update(obj any) error {
-	if e, ok := in.reduce(obj); ok {
+	if e, ok := in.toEntry(obj); ok {
 		in.store.put(e)
 	}
 	return nil

@@ -8,7 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// projectPod lists the containers that kubectl counts: sidecars and regular ones.
+// projectPod returns the fields of a pod that the agent reports. Like the READY
+// column of kubectl, it includes sidecars and regular containers, but no other init
+// containers.
 func projectPod(pod value) *api.KubePod {
 	p := &api.KubePod{Node: pod.text("spec.nodeName"), IP: pod.text("status.podIP")}
 	add := func(container value, statusPath string) {

@@ -20,7 +20,8 @@ func keyOf(kind api.KubeKindInfo, object value) api.KubeResourceKey {
 	return key
 }
 
-// project copies the allow-listed fields of an object.
+// project returns the projection of a Kubernetes object: a summary with only the
+// allow-listed fields that the agent reports to the server.
 func project(kind api.KubeKindInfo, object value) api.KubeResource {
 	r := api.KubeResource{
 		KubeResourceKey: keyOf(kind, object),

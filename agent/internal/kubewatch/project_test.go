@@ -41,7 +41,7 @@ func projectObject(t *testing.T, o object) api.KubeResource {
 	return project(kind, parse(t, marshal(t, o)))
 }
 
-func TestProjectKinds(t *testing.T) {
+func TestProjectionOfEachKind(t *testing.T) {
 	images := []string{kubetest.Image, "registry.example.com/mesh/proxy:2.0"}
 	workload := &api.KubeWorkload{Desired: 3, Ready: 2, Images: images}
 	node := api.KubeNode{

@@ -83,7 +83,8 @@ func (v value) find(path, field, want string) value {
 	return value{}
 }
 
-// texts returns the distinct, nonempty values of some fields in the items of a list.
+// texts returns the distinct, nonempty values of the given fields in all items of
+// the list at path.
 func (v value) texts(path string, fields ...string) []string {
 	var texts []string
 	for _, item := range v.list(path) {

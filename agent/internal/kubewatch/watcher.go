@@ -1,8 +1,9 @@
 // Package kubewatch keeps a summary of a Kubernetes cluster's resources in memory.
 //
-// It runs a client-go reflector for each kind in the inventory scope. Objects are
-// reduced to an [api.KubeResource] as they arrive, so memory use depends on their
-// number and not on their size. See PROTOCOL.md, "Inventory".
+// An [api.InventoryScope] selects the kinds and namespaces to collect, and the package
+// runs a client-go reflector for each selected kind. Objects are reduced to an
+// [api.KubeResource] as they arrive, so memory use depends on their number and not on
+// their size. See PROTOCOL.md, "Inventory".
 package kubewatch
 
 import (
@@ -20,7 +21,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// maxConcurrentPages limits how many pages of complete objects are in memory.
+// maxConcurrentPages limits how many pages of list responses, which contain complete
+// Kubernetes objects, are in memory at once.
 const maxConcurrentPages = 3
 
 // Config configures a Watcher.
@@ -41,7 +43,8 @@ type View struct {
 	// Complete reports whether each kind in the scope has been listed, or has been
 	// refused with HTTP 403 or 404.
 	Complete bool
-	// One entry for each collector in the scope, ordered by tier.
+	// One entry for each collector (a group of kinds that is collected as a unit) in
+	// the scope, ordered by access tier.
 	Collectors []api.CollectorStatus
 }
 
@@ -60,7 +63,7 @@ type Watcher struct {
 // New returns a Watcher with an empty scope. It does not contact the cluster.
 func New(cfg Config) (*Watcher, error) {
 	config := rest.CopyConfig(cfg.REST)
-	config.Timeout = 0 // it would also apply to watches
+	config.Timeout = 0 // a timeout would also end long-running watches
 	config.QPS = -1    // pageSlots and the informers' backoff limit the load
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {

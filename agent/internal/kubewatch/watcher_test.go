@@ -28,7 +28,8 @@ import (
 const retryTime = 65 * time.Second
 
 func TestMain(m *testing.M) {
-	// One of the default handlers sleeps relative to the real time of the last error.
+	// One of client-go's default error handlers rate-limits errors by sleeping. It
+	// remembers the real time of the last error, which breaks under a fake clock.
 	utilruntime.ErrorHandlers = nil
 	RouteClientLogs(slog.New(slog.DiscardHandler))
 	os.Exit(m.Run())
@@ -83,8 +84,8 @@ func (f *fixture) setScope(scope api.InventoryScope) {
 	synctest.Wait()
 }
 
-// only returns a scope with one collector.
-func only(collector api.Collector, excluded ...string) api.InventoryScope {
+// scopeWithOnly returns an inventory scope in which all other collectors are paused.
+func scopeWithOnly(collector api.Collector, excluded ...string) api.InventoryScope {
 	others := slices.DeleteFunc(api.Collectors(), func(c api.Collector) bool { return c == collector })
 	return api.InventoryScope{Tier: api.KubeTierWorkloads, PausedCollectors: others, ExcludedNamespaces: excluded}
 }
@@ -105,8 +106,8 @@ func (f *fixture) wantNames(want ...string) {
 	}
 }
 
-// staysIn checks every 100 ms for d that the only collector is in the given state.
-func (f *fixture) staysIn(state api.CollectorState, errorText string, d time.Duration) {
+// wantStateFor checks every 100 ms for d that the only collector is in the given state.
+func (f *fixture) wantStateFor(state api.CollectorState, errorText string, d time.Duration) {
 	f.t.Helper()
 	for end := time.Now().Add(d); ; time.Sleep(100 * time.Millisecond) {
 		synctest.Wait()
@@ -192,11 +193,13 @@ func TestViewFollowsScope(t *testing.T) {
 	})
 }
 
-func TestOnlyProjectedChangesAreSignaled(t *testing.T) {
+// The watcher keeps only an allow-list of each object's fields, and signals no change
+// when other fields change.
+func TestOnlyChangesToCollectedFieldsAreSignaled(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		pod := kubetest.Pod("shop", "a")
 		f.server.Apply(pod)
-		f.setScope(only(api.CollectorPods))
+		f.setScope(scopeWithOnly(api.CollectorPods))
 		f.notified()
 		f.server.Apply(pod.Set("metadata.annotations.note", "x"), kubetest.Pod("shop", "invalid name"))
 		f.server.SendBookmarks()
@@ -233,7 +236,7 @@ func TestEveryListIsPaged(t *testing.T) {
 			}
 			return 0
 		})
-		f.setScope(only(api.CollectorPods))
+		f.setScope(scopeWithOnly(api.CollectorPods))
 		time.Sleep(retryTime)
 		f.server.Compact()
 		time.Sleep(retryTime)
@@ -252,7 +255,7 @@ func TestEveryListIsPaged(t *testing.T) {
 func TestWatchExpiryIsNotAFailure(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		f.server.Apply(kubetest.Pod("shop", "a"), kubetest.Pod("shop", "b"))
-		f.setScope(only(api.CollectorPods))
+		f.setScope(scopeWithOnly(api.CollectorPods))
 		time.Sleep(10 * time.Second)
 		var change sync.Once
 		f.server.Intercept(func(kubetest.Request) int {
@@ -264,7 +267,7 @@ func TestWatchExpiryIsNotAFailure(t *testing.T) {
 			return 0
 		})
 		f.server.CloseWatches()
-		f.staysIn(api.CollectorRunning, "", 2*watchDuration)
+		f.wantStateFor(api.CollectorRunning, "", 2*watchDuration)
 		f.wantNames("b", "c")
 		if f.logs.Len() > 0 {
 			t.Errorf("unexpected log: %s", &f.logs)
@@ -279,8 +282,8 @@ func response(body io.ReadCloser) *http.Response {
 	return &http.Response{StatusCode: http.StatusOK, Header: header, Body: body}
 }
 
-// onWatch replaces the responses to watches until the returned function is called.
-func (f *fixture) onWatch(respond roundTripFunc) (repair func()) {
+// stubWatches replaces the responses to watches until the returned function is called.
+func (f *fixture) stubWatches(respond roundTripFunc) (repair func()) {
 	f.fault.Store(new(roundTripFunc(func(r *http.Request) (*http.Response, error) {
 		if isWatch(r) {
 			return respond(r)
@@ -300,8 +303,8 @@ func (f *fixture) rejectWatches(status int) (repair func()) {
 	return func() { f.server.Intercept(nil) }
 }
 
-func (f *fixture) streamOnWatch(body string) (repair func()) {
-	return f.onWatch(func(*http.Request) (*http.Response, error) {
+func (f *fixture) stubWatchBody(body string) (repair func()) {
+	return f.stubWatches(func(*http.Request) (*http.Response, error) {
 		return response(io.NopCloser(strings.NewReader(body))), nil
 	})
 }
@@ -322,17 +325,17 @@ func TestCollectorFailsAndRecovers(t *testing.T) {
 		"only watches forbidden": {func(f *fixture) func() { return f.rejectWatches(403) }, "watch pods: HTTP 403"},
 		"watches throttled":      {func(f *fixture) func() { return f.rejectWatches(429) }, "HTTP 429"},
 		"error event": {func(f *fixture) func() {
-			return f.streamOnWatch(`{"type": "ERROR", "object": {"kind": "Status", "apiVersion": "v1",
+			return f.stubWatchBody(`{"type": "ERROR", "object": {"kind": "Status", "apiVersion": "v1",
 				"status": "Failure", "code": 500, "message": "` + kubetest.Marker + `"}}`)
 		}, "HTTP 500"},
 		"undecodable event": {func(f *fixture) func() {
-			return f.streamOnWatch(`{"type": "ADDED", "object": {"password": "` + kubetest.Marker + `"}}`)
+			return f.stubWatchBody(`{"type": "ADDED", "object": {"password": "` + kubetest.Marker + `"}}`)
 		}, "invalid or incomplete"},
 		"connection closed before the response": {func(f *fixture) func() {
-			return f.onWatch(func(*http.Request) (*http.Response, error) { return nil, io.EOF })
+			return f.stubWatches(func(*http.Request) (*http.Response, error) { return nil, io.EOF })
 		}, "did not respond"},
 		"no response": {func(f *fixture) func() {
-			return f.onWatch(func(r *http.Request) (*http.Response, error) {
+			return f.stubWatches(func(r *http.Request) (*http.Response, error) {
 				<-r.Context().Done()
 				return nil, r.Context().Err()
 			})
@@ -342,13 +345,13 @@ func TestCollectorFailsAndRecovers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, f *fixture) {
 				f.server.Apply(kubetest.Pod("shop", "a"))
-				f.setScope(only(api.CollectorPods))
-				f.staysIn(api.CollectorRunning, "", 2*time.Second)
+				f.setScope(scopeWithOnly(api.CollectorPods))
+				f.wantStateFor(api.CollectorRunning, "", 2*time.Second)
 
 				repair := tt.inject(f)
 				f.server.CloseWatches()
 				time.Sleep(watchTimeout)
-				f.staysIn(api.CollectorFailing, tt.want, retryTime)
+				f.wantStateFor(api.CollectorFailing, tt.want, retryTime)
 				f.wantNames("a")
 				if view := f.View(); !view.Complete || strings.Contains(view.Collectors[0].Error, kubetest.Marker) {
 					t.Errorf("complete = %v, collector = %+v", view.Complete, view.Collectors[0])
@@ -357,7 +360,7 @@ func TestCollectorFailsAndRecovers(t *testing.T) {
 				f.server.Apply(kubetest.Pod("shop", "b"))
 				repair()
 				time.Sleep(2 * retryTime) // client-go also caches the token for a minute
-				f.staysIn(api.CollectorRunning, "", 0)
+				f.wantStateFor(api.CollectorRunning, "", 0)
 				f.wantNames("a", "b")
 				if logs := f.logs.String(); strings.Count(logs, "\n") != 2 || strings.Contains(logs, kubetest.Marker) {
 					t.Errorf("log = %s, want one failure and one recovery without object data", logs)
@@ -369,18 +372,18 @@ func TestCollectorFailsAndRecovers(t *testing.T) {
 
 func TestHalfOpenWatchIsDetected(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		repair := f.onWatch(func(r *http.Request) (*http.Response, error) {
+		repair := f.stubWatches(func(r *http.Request) (*http.Response, error) {
 			body, w := io.Pipe()
 			context.AfterFunc(r.Context(), func() { w.CloseWithError(r.Context().Err()) })
 			return response(body), nil
 		})
-		f.setScope(only(api.CollectorPods))
+		f.setScope(scopeWithOnly(api.CollectorPods))
 		f.server.Apply(kubetest.Pod("shop", "a"))
 		repair()
 		time.Sleep(watchDuration + watchTimeout)
-		f.staysIn(api.CollectorFailing, "did not respond", 0)
+		f.wantStateFor(api.CollectorFailing, "did not respond", 0)
 		time.Sleep(retryTime)
-		f.staysIn(api.CollectorRunning, "", 0)
+		f.wantStateFor(api.CollectorRunning, "", 0)
 		f.wantNames("a")
 	})
 }
@@ -395,14 +398,14 @@ func TestViewIsCompleteOnlyIfKindsAreListedOrRefused(t *testing.T) {
 				}
 				return 0
 			})
-			f.setScope(only(api.CollectorWorkloads))
-			f.staysIn(api.CollectorFailing, fmt.Sprint("cannot list jobs: HTTP ", status), 0)
+			f.setScope(scopeWithOnly(api.CollectorWorkloads))
+			f.wantStateFor(api.CollectorFailing, fmt.Sprint("cannot list jobs: HTTP ", status), 0)
 			if view := f.View(); view.Complete != want || slices.Contains(view.Listed, api.KubeKindJob) {
 				t.Errorf("HTTP %d: complete = %v, want %v; listed = %v", status, view.Complete, want, view.Listed)
 			}
 			f.server.Intercept(nil)
 			time.Sleep(retryTime)
-			f.staysIn(api.CollectorRunning, "", 0)
+			f.wantStateFor(api.CollectorRunning, "", 0)
 			if view := f.View(); !view.Complete || len(view.Listed) != 5 || len(view.Resources) != 2 {
 				t.Errorf("after recovery: listed %v and %v", view.Listed, slices.Collect(maps.Keys(view.Resources)))
 			}

@@ -80,8 +80,9 @@ func startChild(path string, args []string, launcherVersion string, output io.Wr
 	return c, nil
 }
 
-// reapUntil waits for the process pid. It also reaps other children, namely the
-// supervisors that the installed version started before it was upgraded.
+// reapUntil waits for the process pid. It also reaps the launcher's other children:
+// the supervisor processes of non-container apps, which it started while it was
+// running the installed version of the agent in its own process.
 func reapUntil(pid int) (status syscall.WaitStatus) {
 	for {
 		exited, err := syscall.Wait4(-1, &status, 0, nil)

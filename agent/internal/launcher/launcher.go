@@ -5,6 +5,9 @@
 // its own agent in the same process and any other version as a child. It acts only on
 // the durable [versions.Record] and on the child's observed behavior, so a rollback needs
 // nothing from the new version. See docs/adr/0042-agent-launcher.md.
+//
+// A new version starts "on trial". Unless it confirms in time that it can reach the
+// server, the launcher rolls it back.
 package launcher
 
 import (
@@ -27,7 +30,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
 
-// The interface between a launcher and its child is frozen.
+// These values must never change, because a launcher and its child are different
+// versions of the agent.
 const (
 	// EnvVersion is the environment variable that holds the launcher's version. A
 	// process that has it never starts another version itself.
@@ -36,7 +40,8 @@ const (
 	ExitNotJoined = 78
 )
 
-// maxTrial limits how far an overloaded server can extend one run of a trial.
+// maxTrial is the longest that one run of a version on trial can last. The agent
+// extends its trial while the server is overloaded.
 const maxTrial = 6 * time.Hour
 
 // maxReadAttempts limits the attempts to read the record before a start.
@@ -67,7 +72,8 @@ type Config struct {
 	Output io.Writer
 	// Timeout is how long a version on trial has to confirm itself.
 	Timeout time.Duration
-	// HangTimeout is how long a child may be silent. The default is [HangTimeout].
+	// HangTimeout is how long a child may go without reporting that it is alive. The
+	// default is [HangTimeout].
 	HangTimeout time.Duration
 	Log         *slog.Logger
 }
@@ -79,7 +85,7 @@ type launcher struct {
 	history history
 	// failed holds the errors of binaries that could not be started, by digest.
 	failed map[string]error
-	// unsaved is a decision that could not be written. It overrides the file.
+	// unsaved is a record that could not be written to disk. It overrides the file.
 	unsaved *versions.Record
 }
 
@@ -95,7 +101,8 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	cfg.HangTimeout = cmp.Or(cfg.HangTimeout, HangTimeout)
 	l := &launcher{cfg: cfg, dir: versions.In(cfg.StateDir), failed: map[string]error{}}
-	// A second launcher would use up the starts of the first one's trial.
+	// Only one launcher may run. Starts by a second one would count toward
+	// maxTrialStarts and could roll back a working version.
 	switch lock, err := l.dir.Lock(); {
 	case errors.Is(err, versions.ErrLocked):
 		return err
@@ -156,7 +163,7 @@ func (l *launcher) decide(ctx context.Context) versions.Record {
 		fault.CrashPoint("launcher_trial_counted")
 		return next
 	}
-	if !sameRequest(current.Selected(), next.Selected()) {
+	if !sameUpgradeRequest(current.Selected(), next.Selected()) {
 		l.logSwitch(current, next, o.reset)
 		fault.CrashPoint("launcher_rolled_back")
 		l.history = history{}
@@ -175,7 +182,8 @@ func (l *launcher) decide(ctx context.Context) versions.Record {
 	return next
 }
 
-// clearReset removes the request for a reset, unless its result has yet to be saved.
+// clearReset removes the marker that requests a return to the installed binary, unless
+// the updated record has not been saved yet.
 func (l *launcher) clearReset() {
 	if l.unsaved != nil {
 		return
@@ -279,15 +287,15 @@ func (l *launcher) runChild(ctx context.Context, r versions.Record) error {
 		}
 		return nil
 	}
-	now, ok := l.read()
+	latest, ok := l.read()
 	if !ok {
-		now = r
+		latest = r
 	}
-	if !sameRequest(v, now.Selected()) {
+	if !sameUpgradeRequest(v, latest.Selected()) {
 		l.history = history{}
 		return nil
 	}
-	if now.Trial != nil {
+	if latest.Trial != nil {
 		// No exit code is trusted during a trial. If the node really was revoked, the
 		// previous version detects that too.
 		fault.CrashPoint("launcher_trial_exited")
@@ -310,8 +318,8 @@ func (l *launcher) runChild(ctx context.Context, r versions.Record) error {
 	return nil
 }
 
-// watch follows the record while the version that r selects is running. It returns
-// when ctx or done is done, when the record selects another version, or when a trial
+// watch polls the record while the version that r selects is running. It returns when
+// ctx is canceled, done is closed, the record selects another version, or a trial
 // reaches its deadline. In the last case, it returns how long the trial lasted.
 //
 // Deadlines use the monotonic clock, so setting the time does not affect them.
@@ -326,8 +334,8 @@ func (l *launcher) watch(ctx context.Context, r versions.Record, done <-chan str
 			return 0
 		case <-time.After(interval):
 		}
-		if now, ok := l.read(); ok {
-			if !sameRequest(r.Selected(), now.Selected()) {
+		if latest, ok := l.read(); ok {
+			if !sameUpgradeRequest(r.Selected(), latest.Selected()) {
 				// The agent is exiting. A signal would only interrupt its last commands.
 				select {
 				case <-ctx.Done():
@@ -336,10 +344,10 @@ func (l *launcher) watch(ctx context.Context, r versions.Record, done <-chan str
 				}
 				return 0
 			}
-			if r.Trial != nil && now.Trial != nil && now.Trial.Extensions != r.Trial.Extensions {
+			if r.Trial != nil && latest.Trial != nil && latest.Trial.Extensions != r.Trial.Extensions {
 				limit = max(limit, min(time.Since(started)+l.cfg.Timeout, maxTrial))
 			}
-			r = now
+			r = latest
 		}
 		if r.Trial != nil && time.Since(started) >= limit {
 			return limit.Round(time.Second / 10)
@@ -350,14 +358,14 @@ func (l *launcher) watch(ctx context.Context, r versions.Record, done <-chan str
 // stopTimeout is how long an agent has to exit after it is told to stop.
 func (l *launcher) stopTimeout() time.Duration { return min(30*time.Second, l.cfg.Timeout/2) }
 
-func sameRequest(a, b *versions.Version) bool {
+func sameUpgradeRequest(a, b *versions.Version) bool {
 	return a == b || a != nil && b != nil && a.RequestID == b.RequestID
 }
 
-// Delegate replaces the process with the active version, run with args, so that a
-// command understands the state that a newer agent has written. It returns nil if the
-// installed binary should run the command, and an error if the active version cannot
-// be executed safely.
+// Delegate replaces the process with the active agent version, run with args, so that a
+// CLI command can read state files that this newer version has written. It returns nil
+// if the installed binary should run the command, and an error if the active version
+// cannot be executed safely.
 func Delegate(stateDir string, installed versions.BuildInfo, args []string) error {
 	dir := versions.In(stateDir)
 	r, err := dir.Read()

@@ -21,10 +21,15 @@ import (
 )
 
 // These tests cannot run in parallel, because a launcher reaps all children.
+//
+// The scripts exit with code 77 (node revoked) or 78 (not joined) to make the launcher
+// exit instead of restarting them. That does not apply to a version on trial, which
+// is one whose upgrade has not been confirmed yet.
 
 // errInstalled is returned by the installed agent, to show that it was selected.
 var errInstalled = errors.New("the installed version ran")
 
+// machine is a test fixture with a state directory and version 1.0.0 installed.
 type machine struct {
 	t   *testing.T
 	cfg Config
@@ -46,8 +51,9 @@ func (m *machine) must(err error) {
 	}
 }
 
-// add stores a shell script as version 1.1.0. Its argument is the state directory.
-func (m *machine) add(script string) versions.Version {
+// addVersion stores a shell script as version 1.1.0. The script receives the state
+// directory as $1.
+func (m *machine) addVersion(script string) versions.Version {
 	data := []byte("#!/bin/sh\n" + script + "\n")
 	v := versions.Version{
 		RequestID: "request", Version: "1.1.0", SHA256: fmt.Sprintf("%x", sha256.Sum256(data)), StateFormats: []int{1},
@@ -122,7 +128,7 @@ func TestRollback(t *testing.T) {
 			if !tt.hangs {
 				m.cfg.Timeout = 2 * time.Second
 			}
-			v := m.add(tt.script)
+			v := m.addVersion(tt.script)
 			m.selectVersion(v, tt.trial)
 			m.expectRollback(v, tt.reason)
 		})
@@ -134,7 +140,7 @@ func TestRollbackOnFullDisk(t *testing.T) {
 		t.Run(fmt.Sprint("reserve=", reserve), func(t *testing.T) {
 			testenv.SkipUnlessFull(t)
 			m := newMachine(t, durabletest.SmallDisk(t, 4<<20))
-			v := m.add(`cat /dev/zero >>"$1/filler"; exit 1`)
+			v := m.addVersion(`cat /dev/zero >>"$1/filler"; exit 1`)
 			m.selectVersion(v, true)
 			reason := "no space left on device"
 			if reserve {
@@ -153,7 +159,7 @@ func TestCorruptFilesSelectInstalledVersion(t *testing.T) {
 				t.Skip("only root distrusts files that others can write")
 			}
 			m := newMachine(t, t.TempDir())
-			v := m.add("exit 77")
+			v := m.addVersion("exit 77")
 			m.selectVersion(v, false)
 			corrupt(t, m.dir.Binary(v.SHA256))
 			m.expectRollback(v, "cannot be started")
@@ -163,7 +169,7 @@ func TestCorruptFilesSelectInstalledVersion(t *testing.T) {
 		}
 		t.Run("record "+name, func(t *testing.T) {
 			m := newMachine(t, t.TempDir())
-			m.selectVersion(m.add("exit 77"), false)
+			m.selectVersion(m.addVersion("exit 77"), false)
 			corrupt(t, filepath.Join(m.cfg.StateDir, "versions", "record.json"))
 			if err := Run(t.Context(), m.cfg); !errors.Is(err, errInstalled) {
 				t.Errorf("Run() = %v, want the installed version", err)
@@ -172,13 +178,13 @@ func TestCorruptFilesSelectInstalledVersion(t *testing.T) {
 	}
 }
 
-func TestFinalExitsAreForwarded(t *testing.T) {
+func TestRevokedAndNotJoinedExitsAreForwarded(t *testing.T) {
 	m := newMachine(t, t.TempDir())
-	m.selectVersion(m.add("exit 77"), false)
+	m.selectVersion(m.addVersion("exit 77"), false)
 	if exit, ok := errors.AsType[*ExitError](Run(t.Context(), m.cfg)); !ok || exit.Code != 77 {
 		t.Errorf("Run() = %v, want exit code 77", exit)
 	}
-	m.selectVersion(m.add("exit 78"), false)
+	m.selectVersion(m.addVersion("exit 78"), false)
 	if err := Run(t.Context(), m.cfg); !errors.Is(err, state.ErrNotJoined) {
 		t.Errorf("Run() = %v, want ErrNotJoined", err)
 	}
@@ -187,7 +193,7 @@ func TestFinalExitsAreForwarded(t *testing.T) {
 func TestStopIsForwarded(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	m.cfg.Timeout = time.Minute
-	m.selectVersion(m.add(`trap 'exit 9' TERM; touch "$1/ready"; while :; do sleep 0.02; done`), false)
+	m.selectVersion(m.addVersion(`trap 'exit 9' TERM; touch "$1/ready"; while :; do sleep 0.02; done`), false)
 	if exit, ok := errors.AsType[*ExitError](m.start()()); !ok || exit.Code != 9 {
 		t.Errorf("Run() = %v, want the exit code of the child's SIGTERM handler", exit)
 	}
@@ -197,7 +203,7 @@ func TestSecondLauncherDoesNotDisturbTrial(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	m := newMachine(t, t.TempDir())
 	m.cfg.Timeout = time.Minute
-	m.selectVersion(m.add(`touch "$1/ready"; exec sleep 60`), true)
+	m.selectVersion(m.addVersion(`touch "$1/ready"; exec sleep 60`), true)
 	stop := m.start()
 	if err := Run(t.Context(), m.cfg); !errors.Is(err, versions.ErrLocked) {
 		t.Errorf("second Run() = %v, want ErrLocked", err)
@@ -211,16 +217,16 @@ func TestSecondLauncherDoesNotDisturbTrial(t *testing.T) {
 func TestHungVersionFallsBack(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	m.cfg.Timeout, m.cfg.HangTimeout = 40*time.Millisecond, 30*time.Millisecond
-	v := m.add("trap '' QUIT TERM; exec sleep 60")
+	v := m.addVersion("trap '' QUIT TERM; exec sleep 60")
 	m.selectVersion(v, false)
 	m.expectRollback(v, "5 times in a row within an hour of starting; killed because it stopped responding")
 }
 
-func TestLiveVersionKeepsRunning(t *testing.T) {
+func TestVersionThatSignalsLivenessKeepsRunning(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	m := newMachine(t, t.TempDir())
 	m.cfg.HangTimeout = time.Second
-	m.selectVersion(m.add(`for i in $(seq 50); do kill -USR1 $BECKON_LAUNCHER_PID; sleep 0.05; done; exit 77`), false)
+	m.selectVersion(m.addVersion(`for i in $(seq 50); do kill -USR1 $BECKON_LAUNCHER_PID; sleep 0.05; done; exit 77`), false)
 	if exit, ok := errors.AsType[*ExitError](Run(t.Context(), m.cfg)); !ok || exit.Code != 77 {
 		t.Errorf("Run() = %v, want the child to reach its exit", exit)
 	}
@@ -229,7 +235,7 @@ func TestLiveVersionKeepsRunning(t *testing.T) {
 func TestUnreadableRecordIsUsedOnceReadable(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	m.cfg.Timeout = 200 * time.Millisecond
-	m.selectVersion(m.add("exit 77"), false)
+	m.selectVersion(m.addVersion("exit 77"), false)
 	// Reading through a link to itself fails with ELOOP, even for root.
 	path := filepath.Join(m.cfg.StateDir, "versions", "record.json")
 	m.must(errors.Join(os.Rename(path, path+".saved"), os.Symlink(path, path)))
@@ -248,13 +254,13 @@ func TestUnreadableRecordIsUsedOnceReadable(t *testing.T) {
 
 func TestResetAppliesOnce(t *testing.T) {
 	m := newMachine(t, t.TempDir())
-	v := m.add("exit 77")
+	v := m.addVersion("exit 77")
 	m.selectVersion(v, false)
 	m.must(m.dir.RequestReset())
 	if err := Run(t.Context(), m.cfg); !errors.Is(err, errInstalled) || m.dir.Verify(v.SHA256) == nil {
 		t.Errorf("Run() = %v, want the installed version, and the other one deleted", err)
 	}
-	m.selectVersion(m.add("exit 77"), false)
+	m.selectVersion(m.addVersion("exit 77"), false)
 	if _, ok := errors.AsType[*ExitError](Run(t.Context(), m.cfg)); !ok {
 		t.Error("a version that was selected after the reset did not run")
 	}

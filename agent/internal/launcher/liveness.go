@@ -7,8 +7,10 @@ import (
 	"time"
 )
 
-// A child shows that it is alive by sending a signal to the launcher, which needs no
-// disk space, file descriptor or clock. This is part of the frozen interface.
+// An agent that runs as the launcher's child process shows that it is alive by sending
+// a signal to the launcher. A signal needs no disk space, file descriptor or clock.
+// These constants must never change, because a launcher may be years older than its
+// child. See docs/adr/0042-agent-launcher.md.
 const (
 	// envPID is the environment variable that holds the launcher's process ID.
 	envPID      = "BECKON_LAUNCHER_PID"
@@ -25,12 +27,13 @@ func AliveFunc() func() {
 	if err != nil || pid <= 0 || pid != os.Getppid() {
 		return nil
 	}
-	return func() { _ = syscall.Kill(pid, aliveSignal) } // the child dies with the launcher
+	// The error can be ignored, because the child is killed if the launcher exits.
+	return func() { _ = syscall.Kill(pid, aliveSignal) }
 }
 
-// detectHang returns true once alive has been silent for timeout, or false when done
-// is closed. It counts its own ticks instead of reading a clock, so the time during
-// which the machine or the service was suspended counts as one tick at most.
+// detectHang returns true once no signal has arrived on alive for timeout, or false
+// when done is closed. It counts its own ticks instead of reading a clock, so the time
+// during which the machine or the service was suspended counts as one tick at most.
 func detectHang(alive <-chan os.Signal, done <-chan struct{}, timeout time.Duration) bool {
 	const ticks = 30
 	for silent := 0; silent < ticks; {

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// maxTrialStarts allows for a reboot or a restart of the service during a trial.
+	// maxTrialStarts is how many times a version on trial may be started before it is
+	// rolled back. More than one start allows for a reboot or a service restart.
 	maxTrialStarts = 3
 	// A confirmed version is in a crash loop if it exits or hangs maxCrashes times
 	// in a row, each time within stableUptime of its start.
@@ -20,12 +21,12 @@ const (
 	stableUptime = time.Hour
 )
 
-// observed holds the inputs to plan other than the record.
+// observed holds the inputs to plan other than the [versions.Record].
 type observed struct {
 	installed versions.BuildInfo
-	format    int              // of the state directory
+	format    int              // format version of the state directory
 	unusable  map[string]error // why a binary cannot be started, by digest
-	reset     bool             // the machine has left the fleet that selected the versions
+	reset     bool             // return to the installed binary, because the machine left its fleet
 	history
 }
 
@@ -36,7 +37,7 @@ type history struct {
 	timedOut time.Duration // if not zero, the trial was stopped after this long
 }
 
-// recordExit counts a run that worked for the given time.
+// recordExit records that the agent exited after running for uptime.
 func (h *history) recordExit(uptime time.Duration, description string) {
 	if uptime >= stableUptime {
 		h.crashes = 0
@@ -45,9 +46,11 @@ func (h *history) recordExit(uptime time.Duration, description string) {
 	h.lastExit = description
 }
 
-// plan returns the record to save before starting the version that it selects.
+// plan decides which agent version to start next, rolling back versions that have
+// failed. It returns an updated record that selects that version. The caller saves the
+// record before starting the version.
 func plan(r versions.Record, o observed) versions.Record {
-	if o.reset && o.installedReadsState() {
+	if o.reset && o.installedCanReadState() {
 		return versions.Record{}
 	}
 	r = r.Clone()
@@ -56,7 +59,7 @@ func plan(r versions.Record, o observed) versions.Record {
 	}
 	if r.InstalledVersion != o.installed.Version {
 		r.InstalledVersion = o.installed.Version
-		if o.installedReadsState() && semver.Compare("v"+o.installed.Version, "v"+r.Selected().Version) >= 0 {
+		if o.installedCanReadState() && semver.Compare("v"+o.installed.Version, "v"+r.Selected().Version) >= 0 {
 			return selectInstalled(r)
 		}
 	}
@@ -66,7 +69,7 @@ func plan(r versions.Record, o observed) versions.Record {
 			t.LastExit = o.lastExit
 		}
 		reason := trialFailure(*t, o)
-		if reason == "" || !o.canReplace(t.Version, r.Active, r.Fallback) {
+		if reason == "" || !o.canRollBack(t.Version, r.Active, r.Fallback) {
 			t.Starts++
 			return r
 		}
@@ -76,7 +79,7 @@ func plan(r versions.Record, o observed) versions.Record {
 
 	for r.Active != nil {
 		reason := activeFailure(*r.Active, o)
-		if reason == "" || !o.canReplace(*r.Active, r.Fallback) {
+		if reason == "" || !o.canRollBack(*r.Active, r.Fallback) {
 			break
 		}
 		r.Finish(*r.Active, api.UpgradeRolledBack, reason)
@@ -144,13 +147,14 @@ func (o observed) check(v versions.Version) error {
 	return nil
 }
 
-// canReplace reports whether to roll back the failing version. A version that can
-// start is retained if no older version can read the state that it has migrated.
-func (o observed) canReplace(failing versions.Version, older ...*versions.Version) bool {
-	return o.check(failing) != nil || o.installedReadsState() ||
+// canRollBack reports whether the failing version may be rolled back. It returns false
+// only if that version can still start and is the only one that can use the state
+// directory, because it has migrated the directory to a newer format.
+func (o observed) canRollBack(failing versions.Version, older ...*versions.Version) bool {
+	return o.check(failing) != nil || o.installedCanReadState() ||
 		slices.ContainsFunc(older, func(v *versions.Version) bool { return v != nil && o.check(*v) == nil })
 }
 
-func (o observed) installedReadsState() bool {
+func (o observed) installedCanReadState() bool {
 	return slices.Contains(o.installed.StateFormats, o.format)
 }

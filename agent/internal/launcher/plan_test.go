@@ -15,7 +15,9 @@ func version(name string, formats ...int) *versions.Version {
 	return &versions.Version{RequestID: "to-" + name, Version: name, SHA256: name, StateFormats: append(formats, 1)}
 }
 
-// summarize returns the trial with its starts, the active version and the fallback.
+// summarize formats r as "TRIAL#STARTS ACTIVE FALLBACK": the new, unconfirmed version
+// and how many times it was started, the confirmed version, and the version to roll
+// back to. A version that is not set appears as "-".
 func summarize(r versions.Record) string {
 	name := func(v *versions.Version) string {
 		if v == nil {
@@ -42,8 +44,8 @@ func TestPlan(t *testing.T) {
 		record    versions.Record
 		observed  observed
 		installed string // defaults to 1.0.0, the record's InstalledVersion
-		want      string
-		reason    string // of the last rollback
+		want      string // in the format of summarize
+		reason    string // substring of the message that explains the last rollback
 	}{
 		{name: "never upgraded", want: "- - -"},
 		{name: "confirmed version", record: confirmed, want: "- 1.2.0 1.1.0"},

@@ -118,7 +118,8 @@ func TestStaleSocketIsReplaced(t *testing.T) {
 	}
 }
 
-// A user cannot exhaust the agent with idle connections or large requests.
+// A local user cannot exhaust the agent's resources with idle connections or large
+// requests.
 func TestLimits(t *testing.T) {
 	t.Parallel()
 	dir := localapi.PublicDirFor(filepath.Join(t.TempDir(), "state"))

@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// pollInterval is how often a lease that follows logs checks for new or
-// restarted instances.
+// pollInterval is how often a lease (the server's request for an app's logs) checks
+// for new or restarted instances while it follows the logs.
 const pollInterval = 2 * time.Second
 
 // tailer tracks a lease's position in the log of one instance.

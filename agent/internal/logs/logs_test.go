@@ -200,7 +200,8 @@ func withFixture(t *testing.T, fn func(context.Context, *fixture)) {
 	})
 }
 
-// A log is followed while its lease is listed. If the server is unreachable,
+// A lease is the server's time-limited request for an app's logs. The agent follows
+// the logs for as long as the server lists the lease. If the server is unreachable,
 // the lease expires on its own.
 func TestLeaseLifetime(t *testing.T) {
 	withFixture(t, func(ctx context.Context, f *fixture) {

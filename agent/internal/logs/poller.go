@@ -11,7 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// LeasePoller fetches the node's log leases and passes them to a Service.
+// LeasePoller fetches the node's log leases and passes them to a Service. A log lease
+// is a time-limited request from the server to send an app's logs.
 type LeasePoller struct {
 	service  *Service
 	client   *serverclient.Client
@@ -38,8 +39,8 @@ func (p *LeasePoller) Run(ctx context.Context) error {
 	return p.runner.Run(ctx, "logs", p.wakeup, p.step)
 }
 
-// ObserveCursor triggers a fetch if the logs cursor has changed. It is safe for
-// concurrent use.
+// ObserveCursor triggers a fetch if cursor, the server's version number for the list of
+// leases, has changed since the last fetch. It is safe for concurrent use.
 func (p *LeasePoller) ObserveCursor(cursor int64) {
 	if cursor != p.cursor.Load() {
 		p.wakeup.Notify()

@@ -40,14 +40,15 @@ func (s RemoteServer) PostLog(ctx context.Context, req api.PostLogRequest) error
 	return err
 }
 
-// forwardLines sends the lines that read emits. It returns the time of the last line sent,
-// or last if there was none. emit blocks when the server falls behind, which
-// bounds memory use.
+// forwardLines calls read and sends each line that read passes to emit. It returns the
+// time of the last line sent, or the argument last if no line was sent. emit blocks
+// when the server falls behind, which bounds memory use.
 func (l *lease) forwardLines(
 	ctx context.Context, inst workload.Instance, last time.Time, read func(emit func(api.LogLine) error) error,
 ) (time.Time, error) {
-	// Secrets can be rotated, or wiped with the app, while lines are queued, so
-	// the initial masker applies in addition to the current one.
+	// A masker hides an app's secret values in its logs. While lines are queued, secrets
+	// can be rotated or deleted along with the app, so each line goes through both the
+	// initial masker and the current one.
 	initial := l.cfg.Apps.Masker(l.App)
 	lines, abort := make(chan api.LogLine, api.MaxLogLines), make(chan struct{})
 	readErr := make(chan error, 1)
@@ -72,7 +73,7 @@ func (l *lease) forwardLines(
 		current := l.cfg.Apps.Masker(l.App)
 		for i, line := range batch {
 			if masked := initial.Mask(current.Mask(line.Line)); masked != line.Line {
-				batch[i].Line = api.SanitizeLogLine([]byte(masked)) // it may have grown
+				batch[i].Line = api.SanitizeLogLine([]byte(masked)) // masking may have lengthened it
 			}
 		}
 		if err := l.sendLines(ctx, inst, batch); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
 )
 
-// If another loop's recovery delayed the heartbeat, nodes would come back late
-// after an outage.
+// The signal that another loop has recovered must never lengthen a backoff. Otherwise
+// it could delay the heartbeat, and nodes would come back online late after an outage.
 func TestRecoveryNeverExtendsBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		jitter := retry.NewJitter(1)

@@ -91,11 +91,11 @@ func (h *Heartbeat) Hello() *api.Hello {
 }
 
 // RecordRequest passes the outcome of a heartbeat request to the upgrade manager,
-// which uses it to evaluate a version on trial.
+// which uses it to decide whether to keep or roll back a newly installed version.
 func (h *Heartbeat) RecordRequest(err error) { h.Upgrades.RecordHeartbeat(err) }
 
 // HandleResponse updates the status file, resends the results that the server is
-// missing and, after a hello, reports the instances again.
+// missing and, if the request included an [api.Hello], reports all instances again.
 func (h *Heartbeat) HandleResponse(res api.HeartbeatResponse, sentHello bool) error {
 	h.Status.RecordHeartbeat()
 	if err := h.Results.Resend(res.ResultsRequested); err != nil {
@@ -107,8 +107,9 @@ func (h *Heartbeat) HandleResponse(res api.HeartbeatResponse, sentHello bool) er
 	return nil
 }
 
-// RecordAttempt passes the outcome of a heartbeat to the monitor of the built-in
-// registry, which checks the registry only after a success.
+// RecordAttempt passes the final outcome of a heartbeat, after any certificate
+// renewal, to the monitor of the built-in registry. The monitor checks the registry
+// only after a successful heartbeat.
 func (h *Heartbeat) RecordAttempt(err error) { h.Registry.RecordHeartbeat(err) }
 
 // NewSession returns a new session for the same journal.

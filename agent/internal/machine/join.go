@@ -95,7 +95,8 @@ func Join(ctx context.Context, cfg EnrollConfig, opts JoinOptions) (JoinResult, 
 	return joinResult(id, false), nil
 }
 
-// requestIdentity joins with the key that dir holds for the token.
+// requestIdentity sends the join request and returns the new identity. If an earlier
+// attempt used the same token, it reuses the private key that was saved in dir.
 func requestIdentity(
 	ctx context.Context, cfg EnrollConfig, dir *state.Dir, target enroll.Target, req api.JoinRequest,
 ) (*state.Identity, error) {

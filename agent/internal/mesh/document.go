@@ -14,7 +14,8 @@ import (
 // maxNodeID is the length limit of a peer's node ID, in bytes.
 const maxNodeID = 64
 
-// A spec is a parsed peers document. It is immutable.
+// A spec is a parsed peers document ([api.PeersDocument]), the node's mesh configuration
+// from the server. It is immutable.
 type spec struct {
 	doc     state.Peers
 	err     error // why the settings or the address are invalid
@@ -30,8 +31,9 @@ type peerSpec struct {
 	address netip.Addr
 }
 
-// parseDocument validates a document. It skips invalid peers instead of rejecting
-// the whole document, which may also remove a revoked peer.
+// parseDocument validates a peers document. It skips invalid peers instead of rejecting
+// the whole document, because the same document may remove a revoked peer, and that must
+// still take effect.
 func parseDocument(doc state.Peers) *spec {
 	s := &spec{doc: doc}
 	if !doc.Settings.Enabled {
@@ -112,7 +114,9 @@ func (s *spec) endpointAddresses(device wireguard.Status) (addresses []netip.Add
 	return addresses
 }
 
-// network describes the mesh to the proxy, given the interface's actual address.
+// network returns the node's mesh address and peers for the ingress proxy. actual is the
+// address that the WireGuard interface has now. The result is empty if that address is
+// invalid or differs from the configured one.
 func (s *spec) network(actual netip.Prefix) (n ingress.MeshNetwork) {
 	if !actual.IsValid() || s.address.IsValid() && actual != s.address {
 		return n

@@ -25,7 +25,7 @@ type firewall struct {
 	// accept and acceptIPv6 admit mesh traffic if the INPUT chain drops by default.
 	accept, acceptIPv6 iptables.Chain
 
-	acceptedPort int       // as passed to the last successful ensureAccepts
+	acceptedPort int       // as passed to the last successful ensureAcceptRules
 	acceptedAt   time.Time // time of that call
 }
 
@@ -53,8 +53,8 @@ const (
 
 var matchProxyPort = fmt.Sprintf("-p tcp -m tcp --dport %d", api.MeshProxyPort)
 
-// restrictRules needs no IPv6 counterpart, because WireGuard drops packets from
-// addresses other than a peer's allowed IP.
+// restrictRules returns the IPv4 rules of the restrict chain. No IPv6 rules are needed,
+// because WireGuard drops packets from addresses other than a peer's allowed IP.
 func (f *firewall) restrictRules(s *spec) []string {
 	own := s.address.Addr().String()
 	rules := []string{
@@ -74,9 +74,10 @@ func (f *firewall) restrictRules(s *spec) []string {
 	return append(rules, "-j DROP")
 }
 
-// ensureDrops installs the restrictions unless they are intact. It must succeed before
-// the interface is created. It returns errUnprotected if they are known to be missing.
-func (f *firewall) ensureDrops(ctx context.Context, s *spec, proxyUID int) error {
+// ensureDropRules installs or repairs the restrict and output chains. It must succeed
+// before the interface is created. It returns errUnprotected if the rules are known to
+// be missing.
+func (f *firewall) ensureDropRules(ctx context.Context, s *spec, proxyUID int) error {
 	err := f.ensureChain(ctx, &f.restrict, f.restrictRules(s))
 	if err == nil {
 		err = f.ensureChain(ctx, &f.output, []string{
@@ -92,9 +93,9 @@ func (f *firewall) ensureDrops(ctx context.Context, s *spec, proxyUID int) error
 	return err
 }
 
-// ensureAccepts admits mesh traffic, and opens a UDP port unless it is 0. It checks
+// ensureAcceptRules admits mesh traffic, and opens a UDP port unless it is 0. It checks
 // unchanged rules only once per hostCheckInterval.
-func (f *firewall) ensureAccepts(ctx context.Context, port int) error {
+func (f *firewall) ensureAcceptRules(ctx context.Context, port int) error {
 	if f.accept.Installed() && port == f.acceptedPort && time.Since(f.acceptedAt) < hostCheckInterval {
 		return nil
 	}

@@ -24,7 +24,7 @@ var errRangeConflict = errors.New("overlaps")
 // hostNetwork describes the node's network, apart from the mesh interface.
 type hostNetwork struct {
 	routes       []route
-	mtu          int        // smallest of the links toward the peers; 0 if unknown
+	mtu          int        // smallest MTU of the links toward the peers; 0 if unknown
 	localAddress netip.Addr // zero if unknown
 }
 
@@ -52,8 +52,9 @@ func checkRange(meshRange netip.Prefix, routes []route) error {
 }
 
 // checkServerAndDNS returns an error if meshRange contains the server, its forward
-// proxy or a name server. checkRange misses those that are behind the default route,
-// and a node that is cut off from them could never receive a corrected range.
+// proxy or a name server. checkRange misses these addresses if they are reached
+// through the default route, and a node that is cut off from them could never receive
+// a corrected range.
 func checkServerAndDNS(meshRange netip.Prefix, server netip.Addr, resolvConf string) error {
 	if meshRange.Contains(server) {
 		return fmt.Errorf("the mesh range %s %w %s, through which the node reaches the server",

@@ -55,7 +55,7 @@ func inspectHost(meshInterface string, endpoints []netip.Addr) (host hostNetwork
 func listRoutes() (routes []netlink.Route, err error) {
 	for range 5 {
 		routes, err = netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{}, netlink.RT_FILTER_TABLE)
-		if !errors.Is(err, netlink.ErrDumpInterrupted) { // by a concurrent change
+		if !errors.Is(err, netlink.ErrDumpInterrupted) { // retry if the routes changed during the dump
 			break
 		}
 	}

@@ -1,7 +1,7 @@
-// Package mesh connects the node to its WireGuard peers. It applies the signed peers
-// document to the mesh interface and its firewall rules, and reports the state of
-// each tunnel. The interface and the rules stay in place while the agent is down. See
-// PROTOCOL.md, "Mesh".
+// Package mesh connects the node to its WireGuard peers. It applies the peers document
+// (the node's mesh configuration, signed by the server) to the mesh interface and its
+// firewall rules, and reports the state of each tunnel. The interface and the rules
+// stay in place while the agent is down. See PROTOCOL.md, "Mesh".
 package mesh
 
 import (
@@ -58,7 +58,7 @@ type Node interface {
 	Tier() *int
 }
 
-// Server is the part of [link.Link] that a Manager uses.
+// Server is the part of [serverclient.Client] that a Manager uses.
 type Server interface{ DialedIP() netip.Addr }
 
 // Proxy is the part of [ingress.Manager] that a Manager uses.
@@ -73,8 +73,9 @@ type Proxy interface {
 type Names struct {
 	Interface string
 	Chain     string // in the mangle and filter tables
-	// Dir holds the files of the userspace driver's supervisor. With either driver,
-	// it exists whenever the interface or the chains might.
+	// Dir holds the files of the process that supervises userspace WireGuard. It also
+	// serves as a marker: even with the kernel driver, the directory exists whenever
+	// the interface or the chains might exist.
 	Dir        string
 	RuntimeDir string
 }
@@ -137,7 +138,9 @@ type Manager struct {
 	peers    peerTracker
 	key      wireguard.Key // private; zero until it is loaded
 	host     hostCheck
-	cursor   int64 // of the last document whose removals have taken effect
+	// cursor is the version of the last peers document that was applied at least to the
+	// extent that the peers it omits were removed from the interface.
+	cursor int64
 
 	mu        sync.Mutex
 	report    api.MeshReport
@@ -164,8 +167,8 @@ func New(cfg Config) *Manager {
 
 // SetDocument replaces the peers document. It is safe for concurrent use.
 //
-// If the interface already exists, the first call also passes it to the proxy, which
-// would otherwise start without it and reload Caddy.
+// If the interface already exists, the first call also configures the ingress proxy
+// to use it. Otherwise the proxy would start without the mesh and have to reload Caddy.
 func (m *Manager) SetDocument(doc state.Peers) {
 	s := parseDocument(doc)
 	if m.spec.Swap(s) == nil && doc.Settings.Enabled && m.unsupported == nil {

@@ -206,7 +206,7 @@ func TestFirewallAdmitsOnlyIngressTraffic(t *testing.T) {
 	gateway, member := newMesh(t)
 	conn := gateway.connect(memberProxy)
 
-	// The drops must not depend on the host's own rules.
+	// The mesh's firewall must drop packets even if the host's own rules accept them.
 	container := newMachine(t, 3)
 	if err := member.Connect("br0", container.Namespace, "eth0"); err != nil {
 		t.Fatal(err)
@@ -266,7 +266,7 @@ func TestNothingIsForwardedIntoTheMesh(t *testing.T) {
 	container.wantDropped(memberProxy)
 }
 
-func TestRemovalTakesEffectDespiteOtherErrors(t *testing.T) {
+func TestPeerRemovalTakesEffectDespiteOtherErrors(t *testing.T) {
 	for name, tc := range map[string]struct {
 		damage func(*machine)
 		reason api.MeshReason
@@ -299,7 +299,7 @@ func TestRemovalTakesEffectDespiteOtherErrors(t *testing.T) {
 				}
 			}
 			if rules := gateway.sh("iptables -S"); !strings.Contains(rules, "51820") || strings.Contains(rules, "5000") {
-				t.Errorf("rules = %s, want only the port in use to be open", rules)
+				t.Errorf("rules = %s, want only the current listen port to be open", rules)
 			}
 			gateway.doc.Peers = nil
 			gateway.send()
@@ -334,7 +334,7 @@ func TestInterfaceIsRemovedIfRulesCannotBeInstalled(t *testing.T) {
 
 func TestRestartLeavesTunnelAlone(t *testing.T) {
 	gateway, member := newMesh(t)
-	const sent = 100_000 // a peer that is added again counts from zero
+	const sent = 100_000 // a peer's byte counter restarts at zero if the peer is added again
 	conn := gateway.connect(memberProxy)
 	go conn.Write(make([]byte, sent))
 	if _, err := io.CopyN(io.Discard, conn, sent); err != nil {
@@ -368,7 +368,8 @@ func TestRestartLeavesTunnelAlone(t *testing.T) {
 	}
 }
 
-// In each case, WireGuard's own timers would take about two minutes.
+// The agent must restore the tunnel quickly. In each case, WireGuard's own timers would
+// take about two minutes to do so.
 func TestIdleNodeReconnects(t *testing.T) {
 	for name, fault := range map[string]func(gateway, member *machine){
 		"gateway reboot": func(gateway, _ *machine) {

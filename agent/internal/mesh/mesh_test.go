@@ -37,7 +37,9 @@ func testPeer(n byte, endpoint string) api.MeshPeer {
 	}
 }
 
-func testDocument(peers ...api.MeshPeer) state.Peers {
+// testPeersDocument returns the mesh configuration that the server would send to
+// node-1: its address and its peers.
+func testPeersDocument(peers ...api.MeshPeer) state.Peers {
 	return state.Peers{
 		NodeID: "node-1", Seq: 1, Settings: api.MeshSettings{Enabled: true}, Address: "198.19.0.1/20", Peers: peers,
 	}
@@ -63,7 +65,7 @@ func TestInvalidPeersAreLeftOut(t *testing.T) {
 	} {
 		invalid := testPeer(3, "")
 		damage(&invalid)
-		s := parseDocument(testDocument(valid, invalid))
+		s := parseDocument(testPeersDocument(valid, invalid))
 		if s.err != nil || len(s.peers) != 1 || s.peers[0].MeshPeer != valid || len(s.invalid) != 1 {
 			t.Errorf("%s: parseDocument() = %+v, want one valid and one invalid peer", name, s)
 		}
@@ -72,7 +74,7 @@ func TestInvalidPeersAreLeftOut(t *testing.T) {
 
 func TestInvalidAddressStillListsPeers(t *testing.T) {
 	for _, address := range []string{"", "198.19.0.1", "8.8.8.8/24", "10.0.0.1/0", "198.19.0.0/20", "fd00::1/64"} {
-		doc := testDocument(testPeer(2, ""))
+		doc := testPeersDocument(testPeer(2, ""))
 		doc.Address = address
 		if s := parseDocument(doc); s.err == nil || len(s.peers) != 1 {
 			t.Errorf("address %q: parseDocument() = %+v, want an error and the peer", address, s)
@@ -125,8 +127,8 @@ type simulatedPeer struct {
 	t           *testing.T
 	tracker     peerTracker
 	now         time.Time
-	endpoint    string                // in the document
-	device      *wireguard.PeerStatus // nil if it is not configured
+	endpoint    string                // the peer's endpoint according to the server
+	device      *wireguard.PeerStatus // the peer's state in the WireGuard device; nil if not configured
 	dnsErr      error
 	probeErr    error
 	livenessDue bool
@@ -142,11 +144,12 @@ func (p *simulatedPeer) receive(from string) {
 	p.device.ReceivedBytes++
 }
 
-// check advances the time, reconciles, and checks "STATE REASON ENDPOINT".
+// check advances the time, reconciles, and compares the peer's status with want,
+// which has the form "STATE REASON ENDPOINT" with empty parts omitted.
 func (p *simulatedPeer) check(elapsed time.Duration, want string) {
 	p.t.Helper()
 	p.now = p.now.Add(elapsed)
-	s := parseDocument(testDocument(testPeer(2, p.endpoint)))
+	s := parseDocument(testPeersDocument(testPeer(2, p.endpoint)))
 	current := map[wireguard.Key]wireguard.PeerStatus{}
 	if p.device != nil {
 		current[wireguard.Key{2}] = *p.device
@@ -188,7 +191,7 @@ func TestPeerStates(t *testing.T) {
 		t.Errorf("countHandshakes() = %d, want 1 until the handshake expires", got)
 	}
 
-	p.device.ReceivedBytes++ // its handshake requests arrive, but the responses are lost
+	p.device.ReceivedBytes++ // the peer's handshake requests arrive, but the responses are lost
 	p.check(api.MeshHandshakeTimeout, "unreachable NoHandshake "+endpointA)
 	if got := p.tracker.countHandshakes(p.now); got != 0 {
 		t.Errorf("countHandshakes() = %d, want 0", got)
@@ -285,12 +288,12 @@ func TestResolver(t *testing.T) {
 	})
 }
 
-func TestLargestReportFits(t *testing.T) {
+func TestLargestReportFitsInRequestBody(t *testing.T) {
 	peer := api.MeshPeerStatus{
 		NodeID: strings.Repeat("x", maxNodeID), State: api.PeerUnreachable, Reason: api.PeerNoPublicEndpoint,
 		Endpoint: "[2001:1111:2222:3333:4444:5555:6666:7777]:65535",
 	}
-	for character, wantMessage := range map[string]bool{"x": true, ">": false} { // JSON escapes the latter
+	for character, wantMessage := range map[string]bool{"x": true, ">": false} { // JSON escapes ">" as six bytes
 		peer.Message = strings.Repeat(character, api.MaxPeerMessage)
 		r := limitSize(api.MeshReport{Peers: slices.Repeat([]api.MeshPeerStatus{peer}, api.MaxMeshNodes)})
 		data, err := json.Marshal(r)
@@ -301,8 +304,8 @@ func TestLargestReportFits(t *testing.T) {
 	}
 }
 
-// The interface and the rules outlive the agent. With other names, a new version
-// would neither use nor remove them.
+// The network interface and the firewall rules outlive the agent process. If their
+// names changed, a new agent version would neither use nor remove the old ones.
 func TestNamesAreStable(t *testing.T) {
 	got := fmt.Sprint(NewNames("beckon", "d"), NewNames("beckon-2", "d"))
 	const want = "{beckon0 BECKON-MESH-ce5731 d /run/beckon-mesh} {beckon967b9a BECKON-MESH-967b9a d /run/beckon-2-mesh}"
@@ -328,7 +331,8 @@ func (s *fakeServer) DialedIP() netip.Addr {
 
 const proxyUID = 1234
 
-// fakeProxy is always ready, and sends each change of the network to a channel.
+// fakeProxy is always ready, and sends the mesh network to a channel whenever its
+// address or peers change.
 type fakeProxy struct {
 	last     ingress.MeshNetwork
 	networks chan ingress.MeshNetwork
@@ -369,8 +373,8 @@ func reconcileOnce(t *testing.T, m *Manager, doc state.Peers) (_ api.MeshReport,
 	}
 }
 
-func TestReportsOnlyChangesAndNewDocuments(t *testing.T) {
-	m, doc := New(testConfig(t, "node-1")), testDocument(testPeer(2, ""))
+func TestReportIsSentOnlyAfterChangeOrNewPeersDocument(t *testing.T) {
+	m, doc := New(testConfig(t, "node-1")), testPeersDocument(testPeer(2, ""))
 	doc.Cursor = 7
 	r, changed := reconcileOnce(t, m, doc)
 	if !changed || r.Cursor != 7 || r.Health.Reason != api.MeshUnavailable ||
@@ -387,7 +391,7 @@ func TestReportsOnlyChangesAndNewDocuments(t *testing.T) {
 }
 
 func TestKeyLifecycle(t *testing.T) {
-	cfg, doc := testConfig(t, "node-1"), testDocument()
+	cfg, doc := testConfig(t, "node-1"), testPeersDocument()
 	m, previous := New(cfg), ""
 	expect := func(step string, wantNew bool) {
 		t.Helper()

@@ -39,10 +39,10 @@ type trackedPeer struct {
 	// has connected.
 	connectBy time.Time
 
-	endpoint   string     // as in the document
+	endpoint   string     // as configured by the server
 	resolution resolution // DNS result for that endpoint
-	// lastEndpoint is the last one seen on the interface. It is restored after a
-	// restart of the driver.
+	// lastEndpoint is the peer's last endpoint seen on the interface. It is restored
+	// after a restart of the WireGuard driver.
 	lastEndpoint netip.AddrPort
 }
 
@@ -90,9 +90,9 @@ func (t *peerTracker) observe(s *spec, current map[wireguard.Key]wireguard.PeerS
 	t.peers = next
 }
 
-// lookups returns the endpoints in s. The value is true for those that must be
-// resolved again because their peer is silent.
-func (t *peerTracker) lookups(s *spec, now time.Time) map[string]bool {
+// endpointsToResolve returns a map whose keys are the peer endpoints in s. The value is
+// true if the endpoint must be resolved again because no packets arrive from its peer.
+func (t *peerTracker) endpointsToResolve(s *spec, now time.Time) map[string]bool {
 	endpoints := map[string]bool{}
 	for _, want := range s.peers {
 		if want.Endpoint != "" {

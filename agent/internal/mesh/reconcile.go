@@ -26,11 +26,12 @@ type hostCheck struct {
 	at           time.Time
 	mtu          int
 	localAddress netip.Addr
-	conflict     error // a route that appeared after the interface was created
+	conflict     error // set if a route that conflicts with the mesh range appeared after the interface was created
 }
 
-// reconcile applies a document. It returns a report without health, and the reason
-// why the mesh is not ready or could not be removed.
+// reconcile applies s, the node's mesh configuration from the server. It returns a
+// report whose health is not filled in, and an error if the mesh is not ready or could
+// not be removed.
 func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error) {
 	tier := m.cfg.Node.Tier()
 	if enabled := s.doc.Settings.Enabled; !enabled || tier != nil && *tier < int(api.TierManage) {
@@ -55,7 +56,7 @@ func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error
 		if s.doc.Settings.EffectiveListenPort() == 0 {
 			port = 0
 		}
-		err = cmp.Or(err, m.firewall.ensureAccepts(ctx, port))
+		err = cmp.Or(err, m.firewall.ensureAcceptRules(ctx, port))
 	}
 	report := api.MeshReport{
 		Cursor: m.cursor, Settings: s.doc.Settings, Address: s.doc.Address, Driver: string(device.Driver),
@@ -74,7 +75,7 @@ func (m *Manager) reconcile(ctx context.Context, s *spec) (api.MeshReport, error
 }
 
 // apply creates or updates the firewall rules, the interface and its peers. It
-// returns the status from before the peers were changed.
+// returns the interface's status from before the peers were changed.
 func (m *Manager) apply(ctx context.Context, s *spec) (device wireguard.Status, err error) {
 	if err := errors.Join(m.ensureKey(), s.err, m.unsupported); err != nil {
 		return device, err
@@ -92,7 +93,7 @@ func (m *Manager) apply(ctx context.Context, s *spec) (device wireguard.Status, 
 	}
 	now := time.Now()
 	m.peers.observe(s, device.Peers, now)
-	endpoints := m.resolver.resolve(ctx, m.peers.lookups(s, now), s.address)
+	endpoints := m.resolver.resolve(ctx, m.peers.endpointsToResolve(s, now), s.address)
 	peers, livenessTargets := m.peers.plan(s, endpoints, now)
 	if err := m.device.SetPeers(device, peers); err != nil {
 		return device, err
@@ -132,7 +133,7 @@ func (m *Manager) prepareHost(ctx context.Context, s *spec) error {
 	if err != nil {
 		return fmt.Errorf("create the proxy's user: %w", err)
 	}
-	if err := m.firewall.ensureDrops(ctx, s, proxyUID); err != nil {
+	if err := m.firewall.ensureDropRules(ctx, s, proxyUID); err != nil {
 		return err
 	}
 	m.host = hostCheck{
@@ -214,9 +215,10 @@ func (m *Manager) ensureKey() error {
 // sendLivenessPackets sends an empty datagram through the tunnel to each address.
 //
 // WireGuard does not expect a response to a keepalive, so an idle node would not
-// notice for minutes that its peer has restarted and lost the session. It does expect
-// one to data, and starts a new handshake after 15 seconds without it. The peer's
-// WireGuard responds even though its firewall drops the datagram.
+// notice for minutes that its peer has restarted and lost the session. WireGuard does
+// expect a response to a data packet, and starts a new handshake if none arrives
+// within 15 seconds. The peer's WireGuard responds even though the peer's firewall
+// drops the datagram.
 func sendLivenessPackets(from netip.Addr, to []netip.Addr) {
 	if len(to) == 0 {
 		return

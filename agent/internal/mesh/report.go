@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// delayPerPeer is added to the delay between reports for each peer. In the largest
-	// mesh, it amounts to 10 seconds.
+	// delayPerPeer is multiplied by the number of peers and added to the delay between
+	// reports. In the largest mesh, that adds 10 seconds.
 	delayPerPeer = 4 * time.Millisecond
-	// maxStatusPeers is the number of unreachable peers in the agent's status.
+	// maxStatusPeers limits the unreachable peers listed in the agent's status.
 	maxStatusPeers = 5
 )
 
@@ -105,8 +105,8 @@ func NewReporter(m *Manager, client *serverclient.Client, runner *loop.Runner) *
 	return &Reporter{manager: m, client: client, runner: runner}
 }
 
-// Run sends a report after each change and each new document, until ctx is done or
-// the node is revoked.
+// Run sends a report whenever the state of the mesh changes or the node has applied a
+// new mesh configuration from the server, until ctx is done or the node is revoked.
 func (r *Reporter) Run(ctx context.Context) error {
 	return r.runner.Run(ctx, "mesh", r.manager.changed, r.step)
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// lookupInterval is the time between lookups of a silent peer's name. It leaves
-	// time for two handshake attempts at each address.
+	// lookupInterval is the time between DNS lookups for a peer from which no packets
+	// are arriving. It leaves time for two handshake attempts at each address.
 	lookupInterval = 10 * time.Second
 	lookupTimeout  = 10 * time.Second
 )
@@ -51,10 +51,10 @@ func newResolver(lookup lookupFunc, resolved loop.Signal) *resolver {
 	return &resolver{lookup: lookup, resolved: resolved, entries: map[string]*resolverEntry{}}
 }
 
-// resolve returns what is known about each valid HOST:PORT in endpoints, without
-// blocking. It starts a lookup for new names, and periodically for those whose value
-// is true. It never returns an address in meshRange, which would route the tunnel
-// through itself.
+// resolve returns the latest resolution of each endpoint, without blocking. The keys
+// of endpoints are valid HOST:PORT strings. A new host name is looked up once, and
+// again every lookupInterval while its value in endpoints is true. resolve never
+// returns an address in meshRange, which would route the tunnel through itself.
 func (r *resolver) resolve(
 	ctx context.Context, endpoints map[string]bool, meshRange netip.Prefix,
 ) map[string]resolution {
@@ -104,8 +104,8 @@ func (r *resolver) update(ctx context.Context, e *resolverEntry, host string, po
 // wait waits for the running lookups, whose context must be done.
 func (r *resolver) wait() { r.wg.Wait() }
 
-// next selects the address after the current one, so that a silent peer is tried at
-// each of its addresses in turn, starting with IPv4.
+// next selects the address after the current one, so that an unresponsive peer is
+// tried at each of its addresses in turn, starting with IPv4.
 func (r resolution) next(addresses []netip.Addr, port int, meshRange netip.Prefix) resolution {
 	var usable []netip.Addr
 	for _, a := range addresses {

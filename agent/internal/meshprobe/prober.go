@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// responseTimeout is how long a request may take in addition to its wait.
+	// responseTimeout is how long a request may take beyond its long-poll wait.
 	responseTimeout = 2 * time.Second
-	// maxPause is how long a node may be paused before its probe fails.
+	// maxPause is how long a node may report [Status.Paused], which it does while it
+	// reloads its proxy, before its probe fails.
 	maxPause = 20 * time.Second
 	// A padded probe detects a path that drops full-sized packets. Padding only some
 	// probes saves traffic on metered links.
@@ -52,8 +53,8 @@ type Result struct {
 
 // An Observer receives the results of probing one node.
 type Observer interface {
-	// Apply updates the gateway's pools according to r. The next poll confirms the
-	// status to the node only if Apply returns nil.
+	// Apply updates the gateway's pools according to r. Only if Apply returns nil does
+	// the next poll tell the node that the gateway has applied the status.
 	Apply(r Result) error
 	// PollWait returns how long the next poll should wait for a change.
 	PollWait() time.Duration
@@ -149,8 +150,9 @@ func nextResult(last Result, status *Status, err error) Result {
 	return Result{Status: last.Status}
 }
 
-// poll confirms version and returns the next status, or nil if there was none
-// within wait. Version 0 asks for the current status.
+// poll tells the node that the gateway has applied the status with the given version.
+// It returns the next status, or nil if there was none within wait. Version 0 asks
+// for the current status.
 func (p *Prober) poll(
 	ctx context.Context, backend string, version uint64, wait time.Duration, pad bool,
 ) (*Status, error) {

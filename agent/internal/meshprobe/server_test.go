@@ -44,6 +44,8 @@ func TestServerChecksRequests(t *testing.T) {
 	}
 }
 
+// A socket file left by an earlier agent process means that gateways may still be
+// sending traffic to the node, so the new Server waits for them to confirm its status.
 func TestRestartedServerWaitsForTheGatewaysOfItsPredecessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		socket := filepath.Join(t.TempDir(), "socket")

@@ -33,8 +33,8 @@ type Sampler struct {
 	wakeup loop.Signal
 
 	mu        sync.Mutex
-	capacity  api.HeartbeatRequest
-	sample    *api.Metrics // nil once taken
+	capacity  api.HeartbeatRequest // only the machine's CPU, memory and disk sizes are set
+	sample    *api.Metrics         // nil after a call to Take
 	sampledAt time.Time
 }
 
@@ -87,7 +87,7 @@ func (s *Sampler) measure(ctx context.Context, interval time.Duration) {
 
 // Take returns a heartbeat containing the node's capacity and the latest sample.
 // A sample is returned at most once, and not at all if it is stale, as it is
-// after a suspend.
+// after the machine has been suspended.
 func (s *Sampler) Take() api.HeartbeatRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()

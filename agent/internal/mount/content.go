@@ -213,8 +213,8 @@ func withExec(mode fs.FileMode, exec bool) fs.FileMode {
 	return mode &^ 0o111
 }
 
-// manifest returns the version of everything in an upload, by project-relative
-// path. The result is cached on disk.
+// manifest maps the project-relative path of every entry in an upload to its [version]
+// (file type, checksum and permissions). The result is cached on disk.
 func (c content) manifest() (map[string]version, error) {
 	cache := filepath.Join(c.dir, "manifest.json")
 	versions, err := load[map[string]version](cache)

@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// fixture is a Store with one app. Tests describe a tree as space-separated
+// fixture is a Store with one app. Tests describe a file tree as space-separated
 // PATH=CONTENT pairs. Content that starts with @ is the target of a symlink,
 // and content that starts with #! is executable.
 type fixture struct {
@@ -82,9 +82,9 @@ func (f *fixture) upload(files string) *api.Archive {
 	return &a
 }
 
-// revision uploads files under the given key, and creates writable mounts for
-// that key and the nested paths. A tree that starts with "file=" is a single
-// file.
+// revision returns a revision whose uploaded files are at the project-relative path
+// key. Its service has a writable mount for key and for each path in nested. If files
+// starts with "file=", the upload is a single file instead of a directory.
 func (f *fixture) revision(key, files string, nested ...string) Revision {
 	var service api.Service
 	for _, source := range append([]string{key}, nested...) {
@@ -101,7 +101,7 @@ func (f *fixture) prepare(rev Revision, policy api.ConflictPolicy) error {
 	return err
 }
 
-// apply applies a revision twice, which must be the same as once.
+// apply prepares a revision and applies it twice, because Apply must be idempotent.
 func (f *fixture) apply(rev Revision, policy api.ConflictPolicy) {
 	f.t.Helper()
 	f.must(f.prepare(rev, policy))

@@ -34,8 +34,9 @@ func dataFileMode(name string, v version) fs.FileMode {
 	return withExec(0o666, v.Exec)
 }
 
-// A merge brings uploaded changes into an app's writable data. Its paths are
-// relative to the project directory.
+// A merge applies the changes in a deployment's uploaded files to the data of the
+// app's writable mounts, which containers may also have modified. File paths and
+// mount sources are relative to the Compose project directory.
 type merge struct {
 	dir           string // the app's directory
 	id            string // the subdirectory of replacedDir for this merge's backups
@@ -43,7 +44,7 @@ type merge struct {
 
 	sources      []string // the mount sources to merge
 	allSources   []string // the mount sources of all services
-	knownSources []string // the sources recorded in sources.json
+	knownSources []string // every source that has been mounted, from sources.json
 
 	spec       api.AppSpec
 	contents   map[string]content // by key of spec.Files
@@ -146,7 +147,8 @@ func (m *merge) saveIntent(steps []step) error {
 	return save(filepath.Join(m.dir, baseFile), m.pathStates)
 }
 
-// registerSources lists the sources as volumes before they can hold any data.
+// registerSources adds the mount sources to sources.json, so that they are listed as
+// volumes before they can hold any data.
 func (m *merge) registerSources() error {
 	all := sortedSet(m.knownSources, m.sources)
 	if slices.Equal(all, m.knownSources) {
@@ -224,7 +226,8 @@ func (m *merge) writeFile(name string, v version) error {
 	return m.data.replace(name, file, dataFileMode(name, v))
 }
 
-// backUp moves an entry to replacedDir, or copies it if it must keep its inode.
+// backUp moves a file or directory from dataDir to replacedDir. If keepInode is set,
+// it copies the file instead, so that a bind mount of the file remains valid.
 func (m *merge) backUp(name string, keepInode bool) error {
 	backup := path.Join(m.id, name)
 	if err := m.backups.mkdirAll(path.Dir(backup), 0o700); err != nil {

@@ -20,7 +20,7 @@ type mergeCase struct {
 	base, edits, upload string
 	conflicts           string
 	want                string
-	wantPreferNode      string // if different with PreferNode
+	wantPreferNode      string // result with api.PreferNode, if it differs from want
 }
 
 var mergeCases = map[string]mergeCase{
@@ -161,7 +161,7 @@ func TestSingleFileKeepsInode(t *testing.T) {
 	f.expect(path, ".=complete")
 }
 
-func TestRegroupedSourcesKeepData(t *testing.T) {
+func TestMountingParentOrSubdirectoryKeepsData(t *testing.T) {
 	f := newFixture(t)
 	dir := f.deploy(f.revision("srv/db", "a=1"))[0].Source
 	f.write(dir, "b=n")
@@ -196,7 +196,7 @@ func TestLargeNodeFilesAreNotRead(t *testing.T) {
 	}
 }
 
-func TestFilesOutliveTheirUpload(t *testing.T) {
+func TestFilesOmittedFromUploadStayOnNode(t *testing.T) {
 	f, dir, _, without := mergeCase{base: "a=1 b=1 c=1 k=1", upload: "k=1"}.setUp(t)
 	expectWarning := func(rev Revision, suffix string) {
 		t.Helper()

@@ -91,10 +91,11 @@ func (r Revision) isWritableData(m api.Mount) bool {
 	return m.Type == api.MountFile && ok && r.Spec.FileIsWritable(key)
 }
 
-// keepsPrivateModes reports whether uploaded files with owner-only permissions
-// retain them. Some software requires that, such as Traefik for acme.json. It
-// applies only to writable mounts, and not if a service sets a non-root user,
-// who could not read files owned by the agent's user.
+// keepsPrivateModes reports whether files with owner-only permissions in the upload
+// r.Spec.Files[key] retain those permissions. Some software requires that, such as
+// Traefik for acme.json. It is true only for writable uploads, and not if a service
+// that mounts the upload sets a non-root user, who could not read files owned by
+// the agent's user.
 func (r Revision) keepsPrivateModes(key string) bool {
 	for _, service := range r.Spec.Services {
 		user, _, _ := strings.Cut(service.Container.User, ":")
@@ -134,9 +135,9 @@ func (s *Store) lock(app string) (unlock func(), err error) {
 }
 
 // Resolve returns a service's mounts, with file, config and secret mounts
-// converted to bind mounts. The path of read-only content changes only with the
-// content, and the path of writable data never does. The paths exist once
-// [Store.Apply] has succeeded.
+// converted to bind mounts. The host path of read-only content changes only when
+// the content changes, and the host path of writable data never changes. The paths
+// exist once [Store.Apply] has succeeded.
 func (s *Store) Resolve(rev Revision, service string) ([]api.Mount, error) {
 	mounts := slices.Clone(rev.Spec.Services[service].Mounts)
 	for i, m := range mounts {
@@ -162,7 +163,8 @@ func (s *Store) Resolve(rev Revision, service string) ([]api.Mount, error) {
 // Prepare extracts a revision's content and checks that it can be applied,
 // without changing anything that a container uses. If policy is empty, it
 // returns a [*ConflictError] for files that changed both in the upload and on
-// the node. The warnings describe the outcome of applying it. It is idempotent.
+// the node. The warnings describe what applying the revision would do. Prepare is
+// idempotent.
 func (s *Store) Prepare(ctx context.Context, rev Revision, policy api.ConflictPolicy) (warnings []string, err error) {
 	err = s.withMerge(ctx, rev, rev.Spec.ServiceNames(), func(m *merge) error {
 		steps, err := m.plan(ctx, policy)
@@ -174,8 +176,8 @@ func (s *Store) Prepare(ctx context.Context, rev Revision, policy api.ConflictPo
 
 // Apply merges a revision's uploads into the writable data that a service
 // mounts, and checks that no source is a symlink or special file. Call it
-// before each create or start. It reports conflicts as [Store.Prepare] does,
-// is idempotent, and completes a merge that was interrupted.
+// before creating or starting each container. It reports conflicts as
+// [Store.Prepare] does, is idempotent, and completes a merge that was interrupted.
 //
 // Until the next [Store.Prune], applying the previous revision undoes the
 // merge. Undoing never causes a conflict.
@@ -263,7 +265,7 @@ func pruneContent(dir string, keep map[string]bool) error {
 	entries, _ := os.ReadDir(dir) // disk.Prune reports the error
 	for _, e := range entries {
 		if path := filepath.Join(dir, e.Name()); !keep[e.Name()] {
-			_ = os.Rename(path, path+".deleted") // on a full disk, delete it in place
+			_ = os.Rename(path, path+".deleted") // if this fails (full disk), disk.Prune deletes it in place
 		}
 	}
 	return disk.Prune(dir, keep)

@@ -49,8 +49,8 @@ const (
 // the new upload (want) and the file on the node. It also reports whether the
 // node's version exists nowhere else and must be backed up first.
 //
-// A merge is "undoing" if it reverts a merge that is not final yet, as when a
-// failed deploy returns to the previous revision.
+// A merge is "undoing" if it reverts an earlier merge that [Store.Prune] has not yet
+// made final, as when a failed deploy rolls back to the previous revision.
 func decide(state pathState, want, node version, policy api.ConflictPolicy) (a action, backup bool) {
 	undoing := state.undoneBy(want)
 	unmodified := slices.ContainsFunc(append(state.uploadedVersions(), want), node.sameContent)
@@ -157,8 +157,8 @@ func (m *merge) plan(ctx context.Context, policy api.ConflictPolicy) (steps []st
 // the upload (children before parents), then the others (parents before children).
 // No other file on the node is ever read.
 func (m *merge) changedPaths() []string {
-	// A source that is missing on the operator's machine is uploaded as an empty
-	// directory, which must not replace a file.
+	// A mount source that is missing on the operator's machine is uploaded as an
+	// empty directory, which must not replace a file.
 	empty := slices.Clone(m.allSources)
 	for name, v := range m.upload {
 		if v.Kind != kindDir {
@@ -223,8 +223,8 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 }
 
 // observe returns the node's version of a path as it will be after earlier steps
-// have deleted the paths in cleared. If a parent exists but is not a directory,
-// that parent is returned as reached.
+// have deleted the paths in cleared. The result reached is the path at which the
+// lookup stopped. If a parent of name exists but is not a directory, it is that parent.
 func (m *merge) observe(name string, state pathState, cleared map[string]bool) (reached string, v version, err error) {
 	want, other := m.upload[name], version{Kind: kindOther}
 	reached, info, err := m.data.lookup(name)

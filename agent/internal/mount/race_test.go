@@ -7,9 +7,12 @@ import (
 	"testing"
 )
 
-// A container that mounts only site/a uses a symlink to redirect the merge to site.
-// There, the merge could turn the source of another container's mount into a
-// symlink. Files are written as PATH=CONTENT, and symlinks as PATH=@TARGET.
+// A merge applies a deploy's file changes to a writable mount. After the merge is
+// planned, a container that mounts only site/a replaces site/a/sub with a symlink to
+// site. The merge must fail instead of following that symlink. Otherwise it could
+// replace site/b, which another container may mount, with a symlink.
+//
+// In the file lists below, a file is PATH=CONTENT and a symlink is PATH=@TARGET.
 func TestContainerCannotRedirectMergeOutOfItsMount(t *testing.T) {
 	for _, change := range []string{"", "a/sub/b=2", "a/sub/b=@a/host", "a/sub/b=1 a/sub/c/d=1"} {
 		f := newFixture(t)

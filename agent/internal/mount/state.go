@@ -21,7 +21,7 @@ const (
 	kindFile    kind = "file"
 	kindDir     kind = "dir"
 	kindSymlink kind = "symlink"
-	kindOther   kind = "other" // on the node only: anything that cannot match an upload
+	kindOther   kind = "other" // an entry on the node that cannot match any upload
 )
 
 // version identifies the content of a path. The zero value means absent.
@@ -40,9 +40,10 @@ func (v version) sameContent(other version) bool {
 	return v == other
 }
 
-// pathState is the merge state of one path in base.json.
+// pathState is the entry for one path in base.json. It holds the state needed to
+// merge a new upload with the changes made to that path on the node.
 type pathState struct {
-	// Base is the last uploaded version, whether or not the node's file has it.
+	// Base is the last uploaded version. The file on the node may differ from it.
 	Base version `json:"base,omitzero"`
 	// Dropped is the last version before the path stopped being uploaded. It is
 	// the base of the merge if the path is uploaded again.
@@ -125,9 +126,9 @@ func save[T any](path string, v T) error {
 	return durable.Write(path, data, 0o600)
 }
 
-// loadSources returns the paths that the app in dir has mounted. If the list is
-// lost, it returns the top-level entries of dataDir, so that all data is still
-// listed as volumes.
+// loadSources returns the paths that the app in dir has mounted. If sourcesFile is
+// missing or corrupt, it returns the top-level entries of dataDir, so that all data
+// is still listed as volumes.
 func loadSources(dir string) ([]string, error) {
 	sources, err := load[[]string](filepath.Join(dir, sourcesFile))
 	if err != nil || len(sources) > 0 {

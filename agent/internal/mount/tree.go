@@ -21,7 +21,7 @@ import (
 const tempName = ".beckon-tmp"
 
 // A tree is a directory whose content is untrusted and may change at any time.
-// Its methods never leave the directory or use a FIFO or device.
+// Its methods never access a path outside the directory, or use a FIFO or device.
 type tree struct{ *os.Root }
 
 func openTree(dir string) (tree, error) {
@@ -100,7 +100,8 @@ func (t tree) statRegular(name string) fs.FileInfo {
 	return nil
 }
 
-// version reads the entry that info describes.
+// version identifies the current content of name, whose file information is info: its
+// type and, for a file or symlink, its hash or target.
 func (t tree) version(name string, info fs.FileInfo) (version, error) {
 	switch {
 	case info.IsDir():
@@ -193,7 +194,7 @@ func (t tree) remove(name string) error {
 // removeEmptyParents deletes the parents of name that are empty directories.
 func (t tree) removeEmptyParents(name string) {
 	for dir := path.Dir(name); dir != "." && t.containsOnly(dir, nil); dir = path.Dir(dir) {
-		_ = t.Remove(dir) // an empty directory does no harm
+		_ = t.Remove(dir) // on failure, an empty directory remains, which is harmless
 	}
 }
 

@@ -17,8 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// ReplacedVolume is the key of the volume that holds the node's versions of
-// files that a merge overwrote. No service mounts it.
+// ReplacedVolume is the key of the volume that holds backups of the files that
+// were overwritten when a new upload was merged into a writable mount. No service
+// mounts this volume.
 const ReplacedVolume = "files:replaced"
 
 var _ workload.VolumeStore = (*Store)(nil)
@@ -39,8 +40,9 @@ func Includes(outer, inner string) bool {
 		api.PathContains(path.Clean(outer), path.Clean(inner))
 }
 
-// Volumes lists the writable data of all apps. Each source that is not inside
-// another one is a volume with the key ./PATH. The InUse field is not set.
+// Volumes lists the writable data of all apps. Each mount source (a path relative
+// to the Compose project) that is not inside another source is a volume with the key
+// ./PATH. The InUse field is not set.
 func (s *Store) Volumes(ctx context.Context, withSizes bool) (all []api.VolumeStatus, err error) {
 	apps, err := entryNames(s.dir)
 	if err != nil {
@@ -68,8 +70,9 @@ func (s *Store) Volumes(ctx context.Context, withSizes bool) (all []api.VolumeSt
 	return all, nil
 }
 
-// volumeLocations returns the path of each volume of the app in dir, by key. No
-// container has had access to the parents of these paths.
+// volumeLocations maps the key of each volume to its path on the node, for the app
+// whose directory is dir. No container has had access to the parent directories of
+// these paths.
 func volumeLocations(dir string) (map[string]string, error) {
 	sources, err := loadSources(dir)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// OwnsKey reports whether a volume key is of a form that a [Store] uses.
+// OwnsKey reports whether a [Store] manages the volume with the given key: either a
+// writable mount, whose key is a path such as ./uploads, or [ReplacedVolume].
 func OwnsKey(key string) bool { return strings.HasPrefix(key, "./") || key == ReplacedVolume }
 
 // VolumeFiles locates the files of a volume. It returns [workload.ErrNotFound] if
@@ -39,8 +40,9 @@ func (s *Store) VolumeFiles(_ context.Context, app, key string) (files workload.
 	}, nil
 }
 
-// CreateVolume creates an empty writable mount, which a later deploy merges its
-// upload into. The key must not be inside another volume or contain one.
+// CreateVolume creates an empty writable mount, into which a later deploy merges its
+// uploaded files. The key is a path such as ./uploads. It must not be a parent or a
+// subdirectory of another volume's path.
 func (s *Store) CreateVolume(_ context.Context, app, key string, _ api.VolumeSpec) error {
 	source := path.Clean(key)
 	if key != "./" && (key != "./"+source || source == "." || !filepath.IsLocal(source)) {

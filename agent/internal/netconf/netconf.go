@@ -1,5 +1,5 @@
-// Package netconf resolves the agent's network settings and creates clients
-// (clients for the server's agent API) that use them.
+// Package netconf resolves the agent's network settings and uses them to create
+// clients for the server's agent API.
 package netconf
 
 import (

@@ -10,9 +10,9 @@ import (
 func Transport() urfave.Flag {
 	return &urfave.StringFlag{
 		Name: "transport", DefaultText: "auto", EnvVars: []string{"BECKON_TRANSPORT"},
-		Usage: "`TRANSPORT` for change notifications: stream (server-sent events), " +
-			"long_poll, interval (periodic polling) or auto (the first of these that " +
-			"works)",
+		Usage: "`TRANSPORT` that the agent uses to receive notifications from the server: stream " +
+			"(server-sent events), long_poll, interval (periodic polling) or auto (the first of " +
+			"these that works)",
 	}
 }
 
@@ -37,7 +37,8 @@ func Proxy() []urfave.Flag {
 		},
 		&urfave.StringFlag{
 			Name: "proxy-ca", EnvVars: []string{"BECKON_PROXY_CA"},
-			Usage: "Trust a TLS-intercepting proxy with the CA in `FILE`, or \"system\" for the system roots",
+			Usage: "Trust a TLS-intercepting proxy whose CA certificate is in `FILE`; pass " +
+				"\"system\" to use the system's CAs",
 		},
 	}
 }

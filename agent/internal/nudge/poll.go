@@ -33,7 +33,7 @@ func (w *Watcher) poll(ctx context.Context, reason string) error {
 			}
 		case err != nil:
 			if etag != "" {
-				retry.Sleep(ctx, w.reconnectDelay()) // the whole fleet may have been disconnected
+				retry.Sleep(ctx, w.reconnectDelay()) // spread out reconnects after a fleet-wide disconnect
 			}
 			w.retryStreamSoon()
 			w.pollFailing = true
@@ -47,11 +47,11 @@ func (w *Watcher) poll(ctx context.Context, reason string) error {
 			continue // an immediate response does not prove that long polls work
 		}
 		w.setTransport(LongPoll, reason)
-		w.streamWorked = false // the server is up, so the next stream failure is not a restart
+		w.streamWorked = false // the server is up, so do not blame the next stream failure on a restart
 		if w.pollFailing {
 			w.pollFailing = false
 			w.retryStreamSoon()
-			return nil // let the runner record the recovery
+			return nil // let the calling loop record the recovery
 		}
 		retry.Sleep(ctx, delay)
 	}

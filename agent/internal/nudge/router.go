@@ -12,7 +12,8 @@ import (
 type CursorObserver interface{ ObserveCursors(api.Cursors) }
 
 // Router passes the cursors from streams, polls and heartbeats to the loops that
-// act on them. All fields are required. See PROTOCOL.md, "Cursors".
+// act on them. A cursor is the version of a resource that the node syncs from the
+// server. All fields are required. See PROTOCOL.md, "Cursors".
 type Router struct {
 	Node      *state.Node
 	Heartbeat *status.HeartbeatTrigger

@@ -11,9 +11,9 @@ import (
 )
 
 // HandshakeTimeout is the time allowed between a stream's "opening" and "open"
-// events. The server then sends nothing for [api.StreamQuietPeriod], which is
-// longer, so a proxy that buffers the latest event misses this deadline. See
-// PROTOCOL.md, "Event stream".
+// events. After "open", the server sends nothing for [api.StreamQuietPeriod], which
+// is longer than this timeout. The handshake therefore times out behind a proxy that
+// holds back each event until more data arrives. See PROTOCOL.md, "Event stream".
 const HandshakeTimeout = 8 * time.Second
 
 var (

@@ -76,7 +76,7 @@ type Watcher struct {
 	pollReason   string    // why the stream is not in use
 	http1Reason  string    // if set, why streams use HTTP/1.1
 	shortStreams int       // consecutive streams that ended within minStreamAge
-	streamWorked bool      // a stream has worked since the last successful poll
+	streamWorked bool      // a stream has completed its handshake since the last successful poll
 	pollFailing  bool
 }
 

@@ -39,7 +39,8 @@ func conflicts(app desired.App, slot desired.Slot, old Instance) bool {
 // old instances of its service are running.
 func StartsFirst(app desired.App, slot desired.Slot) bool {
 	service := app.Pending.Spec.Services[slot.Service]
-	// A volume that the image declares is a writable mount that the spec does not show.
+	// An anonymous volume that the image declares is a writable mount that the spec does
+	// not show. The key of an anonymous volume is SERVICE.REPLICA:PATH.
 	isAnonymous := func(key string) bool { return strings.HasPrefix(key, slot.Name()+":") }
 	if service.UpdateOrder == "" && app.Current != nil && slices.ContainsFunc(app.Current.Volumes, isAnonymous) {
 		return false

@@ -6,8 +6,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// The engine resolves a mount's source again whenever it restarts a container,
-// so no container may run while another can write to a parent of its source.
+// A container that can write to a parent directory of another container's mount
+// source could replace that source with a symlink, which Docker would follow on the
+// host at the next restart. The two containers must never run at the same time.
 func TestNestedFileMountsNeverOverlap(t *testing.T) {
 	spec := func(service, source string, readOnly bool) api.AppSpec {
 		return api.AppSpec{Services: map[string]api.Service{

@@ -164,8 +164,8 @@ func (p *planner) dependencies(service string) map[string]api.Dependency {
 }
 
 // unmetDependency returns the name of a service that must be waited for, or "".
-// Outside a deploy, dependencies only determine the order: one that has failed
-// does not keep the rest of the app down.
+// Outside a deploy, dependencies only determine the start order, so a dependency that
+// has failed does not prevent the rest of the app from starting.
 func (p *planner) unmetDependency(service string) string {
 	dependencies := p.dependencies(service)
 	for i, slot := range p.target.Slots {

@@ -88,7 +88,7 @@ func TestPlanFirstStepsOfADeploy(t *testing.T) {
 	}
 }
 
-func TestPlanOrdersThroughCompletedJobs(t *testing.T) {
+func TestPlanFollowsDependenciesThroughCompletedJobs(t *testing.T) {
 	rev := revision(t, services{
 		"db":      {},
 		"migrate": {DependsOn: map[string]api.Dependency{"db": {Condition: api.ServiceHealthy}}},

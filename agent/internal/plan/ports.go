@@ -10,8 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Automatic ports are below the ephemeral range, so that an outgoing connection
-// cannot take one while its instance restarts.
+// Automatically assigned host ports are below the kernel's ephemeral port range, so
+// that an outgoing connection cannot take an instance's port while it restarts.
 const (
 	firstAutoPort = 20000
 	lastAutoPort  = 29999
@@ -26,9 +26,10 @@ type PortUsage struct {
 	Seed     int                   // nonnegative offset at which to start searching
 }
 
-// Slots returns a slot for every replica in spec, in dependency order, with a
-// number for each published port. A replica retains its automatic ports unless
-// something else has taken them. isFree reports whether a port can be bound.
+// Slots returns a slot (the desired state of one replica) for every replica in spec,
+// in dependency order, with a host port assigned to each published port. A replica
+// retains its automatically assigned ports unless something else has taken them.
+// isFree reports whether a port can be bound.
 func Slots(spec api.AppSpec, usage PortUsage, isFree func(api.Port) bool) ([]desired.Slot, error) {
 	order, err := spec.StartOrder()
 	if err != nil {
@@ -43,7 +44,7 @@ func Slots(spec api.AppSpec, usage PortUsage, isFree func(api.Port) bool) ([]des
 			slot := desired.Slot{Service: name, Replica: i + 1, Ports: slices.Clone(service.InstancePorts())}
 			slots = append(slots, slot)
 			if len(slot.Ports) > len(service.Ports) {
-				// A process behind the proxy gets a new loopback port, so that it
+				// A process behind the ingress proxy gets a new loopback port, so that it
 				// can start while the old one is still serving.
 				taken = append(taken, usage.Previous[slot.Name()]...)
 			}
@@ -110,7 +111,7 @@ func (u PortUsage) userOf(port api.Port, isFree func(api.Port) bool) string {
 	return ""
 }
 
-// automaticPorts yields the ports that have no number yet.
+// automaticPorts yields the ports that have not been assigned a host port yet.
 func automaticPorts(slots []desired.Slot) iter.Seq2[desired.Slot, *api.Port] {
 	return func(yield func(desired.Slot, *api.Port) bool) {
 		for _, slot := range slots {

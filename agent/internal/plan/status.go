@@ -66,13 +66,15 @@ const (
 	Failed // is not expected to become ready
 )
 
-// Status is the condition of a slot.
+// Status is the condition of a slot ([desired.Slot]), which is one replica of a
+// service.
 type Status struct {
 	Phase   Phase
 	State   api.InstanceState
 	Health  api.InstanceHealth
 	Message string // why it is not ready; may contain secrets
-	// ChecksPass is true if the slot meets the condition service_healthy.
+	// ChecksPass is true if the slot meets Compose's depends_on condition
+	// service_healthy.
 	ChecksPass bool
 }
 
@@ -208,8 +210,8 @@ func readyTimeout(rev *desired.Revision, inst Instance) time.Duration {
 	return defaultReadyTimeout + minReady
 }
 
-// OwnerIDs returns the existing instances whose network, PID or IPC namespace a
-// service shares, by service name.
+// OwnerIDs returns the IDs of the existing instances whose network, PID or IPC
+// namespace the given service shares. The keys are those instances' service names.
 func OwnerIDs(rev *desired.Revision, service string, o Observed) map[string]string {
 	owners := rev.Spec.Services[service].NamespaceOwners()
 	if len(owners) == 0 {

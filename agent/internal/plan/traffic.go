@@ -18,7 +18,8 @@ type Traffic struct {
 
 // RouteTraffic selects the instances of a service that should receive requests.
 // Instances of a pending revision are selected only if the current revision has
-// none that can serve, so that a start-first deploy switches when it is committed.
+// none that can serve. A start-first deploy therefore switches traffic only when
+// the pending revision becomes the current one.
 func RouteTraffic(app desired.App, service string, o Observed) (t Traffic) {
 	for _, rev := range app.Revisions() {
 		if len(t.Instances) > 0 {
@@ -52,10 +53,13 @@ func canServe(app desired.App, slot desired.Slot, inst Instance) bool {
 	return inst.Probe.Health != api.Unhealthy && (inst.Probe.Health != api.HealthStarting || app.Pending != nil)
 }
 
-// Aliases returns the aliases that an app needs once its pending revision is current.
-// A port gets an alias if it is no longer routed and all of its remaining routes have moved
-// to the same port. No alias is needed if the service has a single routed port before
-// and after, because gateways then ignore the port number.
+// Aliases returns the port aliases that an app needs once its pending revision is
+// current. An alias forwards requests from an old port to its replacement, for
+// gateways that have not received the new routes yet.
+//
+// An old port gets an alias if no route uses it anymore, and those of its routes that
+// still exist all point to the same new port. No alias is needed if the service has a
+// single routed port in both revisions, because gateways then ignore the port number.
 func Aliases(app desired.App) (aliases []desired.Alias) {
 	if app.Current == nil {
 		return nil
@@ -63,18 +67,18 @@ func Aliases(app desired.App) (aliases []desired.Alias) {
 	before, after := app.Current.Spec, app.Pending.Spec
 	oldRoutes, newRoutes := before.Routes(""), after.Routes("")
 	if slices.Equal(oldRoutes, newRoutes) {
-		return app.Aliases // removing them would reload the proxy
+		return app.Aliases // removing the existing aliases would reload the proxy
 	}
 	portOf := func(r api.AppRoute) desired.ServicePort { return desired.ServicePort{Service: r.Service, Port: r.Port} }
-	targets, routed := map[string]desired.ServicePort{}, map[desired.ServicePort]bool{}
+	newPortByRoute, routed := map[string]desired.ServicePort{}, map[desired.ServicePort]bool{}
 	for _, r := range newRoutes {
 		if r.Redirect == "" {
-			targets[r.Key()], routed[portOf(r)] = portOf(r), true
+			newPortByRoute[r.Key()], routed[portOf(r)] = portOf(r), true
 		}
 	}
 	counts := map[desired.ServicePort]int{}
 	for _, r := range oldRoutes {
-		a := desired.Alias{From: portOf(r), To: targets[r.Key()]}
+		a := desired.Alias{From: portOf(r), To: newPortByRoute[r.Key()]}
 		if r.Redirect == "" && !routed[a.From] && routed[a.To] && !slices.Contains(aliases, a) {
 			aliases = append(aliases, a)
 			counts[a.From]++

@@ -9,8 +9,11 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// When a deploy moves all routes of a service port to one other port, the old port
+// becomes an alias of the new one. Existing aliases remain only if no route changes.
 func TestAliases(t *testing.T) {
-	revision := func(routes string) *desired.Revision { // HOST SERVICE PORT, ...
+	// routes is a comma-separated list of "HOST SERVICE PORT".
+	revision := func(routes string) *desired.Revision {
 		services := map[string]api.Service{}
 		for route := range strings.SplitSeq(routes, ",") {
 			var r api.Route

@@ -56,7 +56,7 @@ func (c cluster) dump(ctx context.Context, w io.Writer, lockTimeout time.Duratio
 `, dumpRole, lockTimeout.Milliseconds())
 	wg.Go(func() {
 		for retry.Sleep(ctx, lockTimeout/10); ctx.Err() == nil; retry.Sleep(ctx, lockTimeout/10) {
-			if out, _ := c.query(ctx, blocked); out == "t" { // pg_dump itself fails if the server is down
+			if out, _ := c.query(ctx, blocked); out == "t" { // ignore errors: pg_dump fails too if PostgreSQL is down
 				cancel(fmt.Errorf("another session has held an exclusive lock for %v; end its transaction",
 					lockTimeout))
 			}
@@ -66,8 +66,9 @@ func (c cluster) dump(ctx context.Context, w io.Writer, lockTimeout time.Duratio
 		"--username="+dumpRole, "--dbname="+liveDB)
 }
 
-// dumpFresh is like dump for data that is about to be deleted. It replaces the
-// backup of an interrupted attempt, which lacks the writes since then.
+// dumpFresh is like dump, but replaces any existing backup with that ID. Use it before
+// deleting data: a backup left by an interrupted attempt would lack the writes made
+// since that attempt.
 func (m *Manager) dumpFresh(ctx context.Context, c cluster, r record, backupID string) (*api.LocalBackup, error) {
 	if err := m.cfg.Backups.Delete(backupID); err != nil {
 		return nil, err

@@ -67,8 +67,9 @@ func psqlArgs(role, database string) []string {
 	}
 }
 
-// sessionSettings exempts a session from the storage limit, and keeps it from
-// waiting forever for an app's transaction.
+// sessionSettings lets a session write even if the database was made read-only for
+// exceeding its storage limit. It also keeps the session from waiting forever for a
+// lock that an app's transaction holds.
 const sessionSettings = `SET default_transaction_read_only = off;
 SET lock_timeout = '1min';
 SET client_min_messages = error;
@@ -80,7 +81,8 @@ func (c cluster) admin(ctx context.Context, script string) (string, error) {
 		taskArgs(psqlArgs(superuser, "postgres")...)...)
 }
 
-// query is like admin, but is not a task, so a concurrent cleanup does not kill it.
+// query is like admin, but does not run as a task, so a concurrent call to
+// [cluster.killTasks] does not kill it.
 func (c cluster) query(ctx context.Context, script string) (string, error) {
 	return c.output(ctx, strings.NewReader(sessionSettings+script), psqlArgs(superuser, "postgres")...)
 }
@@ -91,8 +93,8 @@ func (c cluster) query(ctx context.Context, script string) (string, error) {
 // reports success. A wrapper script therefore prints a random trailer to mark the
 // end of the output, and then sleeps until [cluster.killTasks] kills it.
 func (c cluster) stream(ctx context.Context, w io.Writer, stdin io.Reader, args ...string) error {
-	// The tools write 4 KiB at a time, and each write would wake the container
-	// runtime, the engine and the agent.
+	// dd buffers the output. PostgreSQL's client tools write 4 KiB at a time, and each
+	// write would wake the container runtime, the engine and the agent.
 	const script = `"$@" | dd ibs=65536 obs=1048576 2>/dev/null && printf %s "$0" && exec sleep 86400`
 	trailer := rand.Text()
 	err := c.engine.Exec(ctx, c.containerID, docker.Command{
@@ -146,7 +148,8 @@ func toolError(err error) error {
 	return errors.New(api.Truncate(cmp.Or(errorLine.FindString(exit.Stderr), first), 1000))
 }
 
-// killTasks kills the processes that commands have left in the container.
+// killTasks kills the processes that db.* commands have left running in the container.
+// See [taskName].
 func (c cluster) killTasks(ctx context.Context) error {
 	const script = `for file in $(grep -ls "$0" /proc/[0-9]*/environ); do
   pid=${file#/proc/}

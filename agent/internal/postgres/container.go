@@ -88,11 +88,13 @@ func containerSpec(r record, network api.NetworkSpec) workload.InstanceSpec {
 		Resources: api.Resources{MemBytes: r.Spec.MemBytes},
 		Container: api.ContainerOptions{
 			User: "postgres", ReadOnly: true, CapDrop: []string{"ALL"}, SecurityOpt: []string{"no-new-privileges"},
-			// As PID 1, PostgreSQL would mistake an orphaned tool for a crashed backend.
+			// As PID 1, PostgreSQL would inherit orphaned processes, such as pg_dump,
+			// and mistake their failure for the crash of one of its own backends.
 			Init:         new(true),
 			Tmpfs:        map[string]string{socketDir: tmpfsOptions, "/tmp": tmpfsOptions},
 			ShmSizeBytes: r.Spec.MemBytes / 2,
-			// Engines before 26 forward the DNS queries of an internal network.
+			// Block external DNS queries. Docker Engine before version 26 forwards them
+			// even from an internal network.
 			DNS: []string{"127.0.0.1"},
 		},
 	}
@@ -188,7 +190,8 @@ func (m *Manager) stop(ctx context.Context, id string) error {
 	return err
 }
 
-// runningCluster returns the database's cluster. ok is false if no container is running.
+// runningCluster returns the database's running PostgreSQL server. ok is false if no
+// container is running.
 func (m *Manager) runningCluster(ctx context.Context, id string) (c cluster, ok bool, err error) {
 	all, err := m.cfg.Engine.List(ctx, id)
 	for _, container := range all {

@@ -42,7 +42,7 @@ type fixture struct {
 	password string
 }
 
-// TestContainers runs each scenario with its own database, on both versions.
+// TestContainers runs each scenario with its own database, on PostgreSQL 15 and 17.
 func TestContainers(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	e := engine.New(t, engine.Docker)
@@ -117,8 +117,8 @@ func (f *fixture) wantError(err error, want string) {
 	}
 }
 
-// command returns the context of a new command.
-func (f *fixture) command() context.Context {
+// newCommandContext returns the context of a new command.
+func (f *fixture) newCommandContext() context.Context {
 	return dispatch.WithCommandID(f.t.Context(), newID("cmd"))
 }
 
@@ -136,7 +136,7 @@ func (f *fixture) superviseOnce() api.DatabaseStatus {
 }
 
 func (f *fixture) tryProvision(p api.DBProvisionPayload) (api.DatabaseStatus, error) {
-	return f.Provision(f.command(), p, api.CommandSecrets{Databases: []api.DatabaseCredential{
+	return f.Provision(f.newCommandContext(), p, api.CommandSecrets{Databases: []api.DatabaseCredential{
 		{DatabaseID: p.DatabaseID, Name: p.Name, Password: f.password},
 	}})
 }
@@ -181,13 +181,13 @@ func (f *fixture) wantSQL(query, want string) {
 	}
 }
 
-func (f *fixture) admin(query string) string {
+func (f *fixture) superuserSQL(query string) string {
 	return f.engine.Docker("exec", f.container(), "psql", "-XqAt", "-c", query)
 }
 
 func (f *fixture) wantNoLeftovers() {
 	f.t.Helper()
-	if got := f.admin("SELECT string_agg(datname, ' ') FROM pg_database WHERE datname LIKE 'beckon%'"); got != "" {
+	if got := f.superuserSQL("SELECT string_agg(datname, ' ') FROM pg_database WHERE datname LIKE 'beckon%'"); got != "" {
 		f.t.Errorf("databases %s were left behind", got)
 	}
 	const script = `grep -ls 'PGAPPNAME=beckon' /proc/[0-9]*/environ; true`
@@ -198,7 +198,7 @@ func (f *fixture) wantNoLeftovers() {
 
 func (f *fixture) backup() api.BackupSource {
 	f.t.Helper()
-	res, err := f.Backup(f.command(), api.DBBackupPayload{DatabaseID: f.payload.DatabaseID, BackupID: newID("bk")})
+	res, err := f.Backup(f.newCommandContext(), api.DBBackupPayload{DatabaseID: f.payload.DatabaseID, BackupID: newID("bk")})
 	f.must(err)
 	return sourceOf(res.Backup)
 }
@@ -218,7 +218,7 @@ func (f *fixture) importDump(dump []byte, mode api.ImportMode) (api.DBImportResu
 	}))
 	defer server.Close()
 	p := api.DBImportPayload{DatabaseID: f.payload.DatabaseID, Mode: mode}
-	return f.Import(f.command(), p, api.CommandSecrets{ImportURL: server.URL})
+	return f.Import(f.newCommandContext(), p, api.CommandSecrets{ImportURL: server.URL})
 }
 
 func (f *fixture) cluster() cluster { return cluster{f.cfg.Engine, f.container()} }
@@ -246,7 +246,7 @@ func (f *fixture) testHardening() {
 		_, err := f.engine.TryDocker("exec", f.container(), "psql", "-w", url, "-c", "SELECT 1")
 		f.wantError(err, "no pg_hba.conf entry")
 	}
-	// A compromised server controls the files that the agent reads.
+	// A compromised PostgreSQL server controls the files that the agent reads.
 	f.engine.Docker("exec", f.container(), "sh", "-c", `head -c 2000000 /dev/zero >>"$PGDATA/PG_VERSION"`)
 	_, err := cluster{f.cfg.Engine, f.container()}.dataVersion(f.t.Context())
 	f.wantError(err, "too much output")
@@ -296,7 +296,7 @@ func (f *fixture) testLifecycle() {
 	f.provision()
 	f.wantSQL("SELECT n, current_setting('shared_buffers') FROM t", "42|64MB")
 
-	_, err := f.Stop(f.command(), api.DBPayload{DatabaseID: f.payload.DatabaseID})
+	_, err := f.Stop(f.newCommandContext(), api.DBPayload{DatabaseID: f.payload.DatabaseID})
 	f.must(err)
 	f.engine.Docker("start", f.container())
 	f.restartAgent()
@@ -305,7 +305,7 @@ func (f *fixture) testLifecycle() {
 		status.State != api.DatabaseStopped || status.Message != "" {
 		f.t.Errorf("after a stop, running = %s and status = %+v", running, status)
 	}
-	_, err = f.Backup(f.command(), api.DBBackupPayload{DatabaseID: f.payload.DatabaseID, BackupID: "bk_1"})
+	_, err = f.Backup(f.newCommandContext(), api.DBBackupPayload{DatabaseID: f.payload.DatabaseID, BackupID: "bk_1"})
 	f.wantError(err, "is stopped")
 
 	// A corrupt record is quarantined, and the next start takes over the data.
@@ -345,7 +345,7 @@ func (f *fixture) testAgentUpgrade() {
 
 	// Commands that restart the database apply this version's settings.
 	const query = "SELECT n, current_setting('work_mem') FROM t"
-	_, err := f.Stop(f.command(), api.DBPayload{DatabaseID: f.payload.DatabaseID})
+	_, err := f.Stop(f.newCommandContext(), api.DBPayload{DatabaseID: f.payload.DatabaseID})
 	f.must(err)
 	f.provision()
 	f.wantSQL(query, "42|4MB")
@@ -368,7 +368,8 @@ func (f *fixture) testInterruptedReplacement() {
 	f.backup()
 	f.wantSQL("SHOW shared_buffers", "128MB")
 
-	// Once that is reverted, the container is left alone again.
+	// After the agent has reverted the interrupted replacement, it no longer replaces a
+	// container whose settings differ.
 	f.useOtherSettings()
 	f.superviseOnce()
 	f.wantSQL("SHOW work_mem", "7MB")
@@ -418,7 +419,7 @@ func (f *fixture) testLostData() {
 	}
 	_, err := f.tryProvision(f.payload)
 	f.wantError(err, missing)
-	_, err = f.Remove(f.command(), api.DBRemovePayload{DatabaseID: f.payload.DatabaseID, FinalBackupID: "bk_1"})
+	_, err = f.Remove(f.newCommandContext(), api.DBRemovePayload{DatabaseID: f.payload.DatabaseID, FinalBackupID: "bk_1"})
 	f.wantError(err, missing)
 
 	f.must(f.records.delete(f.payload.DatabaseID))
@@ -439,20 +440,20 @@ func (f *fixture) testRestore() {
 		ALTER TABLE t ADD CHECK (unprivileged())`)
 	first := f.backup()
 	f.sql("UPDATE t SET n = 2")
-	_, err := f.Verify(f.command(), api.DBRestorePayload{DatabaseID: f.payload.DatabaseID, Source: first},
+	_, err := f.Verify(f.newCommandContext(), api.DBRestorePayload{DatabaseID: f.payload.DatabaseID, Source: first},
 		api.CommandSecrets{})
 	f.must(err)
 	f.wantSQL("TABLE t", "2")
 
 	f.engine.Docker("exec", "-d", f.container(), "psql", f.url(), "-c", "SELECT pg_sleep(600)")
-	ctx := f.command()
+	ctx := f.newCommandContext()
 	res, err := f.restore(ctx, first, "bk_safety")
 	f.must(err)
 	f.wantSQL("SELECT n, obj_description('t'::regclass), convert_from(lo_get(77), 'UTF8') FROM t", "1|kept|blob")
 	f.wantSQL("ALTER TABLE hidden DISABLE ROW LEVEL SECURITY; TABLE hidden", "7")
 	f.wantNoLeftovers()
 
-	// A rerun after the swap changes nothing.
+	// Running the same command again after it has replaced the database changes nothing.
 	f.sql("UPDATE t SET n = 3")
 	f.restartAgent()
 	again, err := f.restore(ctx, first, "bk_safety")
@@ -473,12 +474,12 @@ func (f *fixture) testRestore() {
 		return err
 	})
 	f.must(err)
-	_, err = f.restore(f.command(), sourceOf(b), "")
+	_, err = f.restore(f.newCommandContext(), sourceOf(b), "")
 	f.wantError(err, "end of file")
 	f.wantSQL("TABLE t", "3")
 	f.wantNoLeftovers()
 
-	_, err = f.restore(f.command(), sourceOf(res.Backup), "")
+	_, err = f.restore(f.newCommandContext(), sourceOf(res.Backup), "")
 	f.must(err)
 	f.wantSQL("TABLE t", "2")
 }
@@ -488,7 +489,7 @@ func (f *fixture) testRestoreWithAppFunctions() {
 	f.sql(`CREATE TABLE t AS SELECT 1 AS n; CREATE POLICY p ON t USING (n > 0);
 		ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE MATERIALIZED VIEW v AS TABLE t;
 		ALTER ROLE app IN DATABASE app SET work_mem = '5MB'`)
-	_, err := f.restore(f.command(), f.backup(), "")
+	_, err := f.restore(f.newCommandContext(), f.backup(), "")
 	f.must(err)
 	f.wantSQL("SELECT n, current_setting('work_mem') FROM v", "1|5MB")
 
@@ -497,7 +498,7 @@ func (f *fixture) testRestoreWithAppFunctions() {
 		ALTER TABLE t ADD CHECK (valid(n)); SELECT lo_from_bytea(77, 'blob')`)
 	src := f.backup()
 	f.sql("UPDATE t SET n = 2")
-	_, err = f.restore(f.command(), src, "")
+	_, err = f.restore(f.newCommandContext(), src, "")
 	f.must(err)
 	f.wantSQL("SELECT t.n, v.n, convert_from(lo_get(77), 'UTF8') FROM t, v", "1|1|blob")
 	f.wantNoLeftovers()
@@ -507,7 +508,7 @@ func (f *fixture) testBlockedDump() {
 	f.sql("CREATE MATERIALIZED VIEW v AS SELECT 1 AS n")
 	f.engine.Docker("exec", "-d", f.container(), "psql", f.url(), "-c", "REFRESH MATERIALIZED VIEW v; SELECT pg_sleep(600)")
 	wait.For(f.t, "the view to be locked", func() error {
-		if f.admin("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") != "1" {
+		if f.superuserSQL("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") != "1" {
 			return errors.New("no session is sleeping")
 		}
 		return nil
@@ -517,17 +518,17 @@ func (f *fixture) testBlockedDump() {
 
 func (f *fixture) testInterruptedCommand() {
 	f.sql("CREATE TABLE t AS SELECT 42 AS n")
-	f.admin("CREATE DATABASE " + scratchDB)
+	f.superuserSQL("CREATE DATABASE " + scratchDB)
 	f.engine.Docker(slices.Concat([]string{"exec", "-d", f.container()}, taskArgs(psqlArgs(loadRole, scratchDB)...),
 		[]string{"-c", "SELECT pg_sleep(600)"})...)
 	f.engine.Docker(append([]string{"exec", "-d", f.container()}, taskArgs("sh", "-c", "sleep 600; true")...)...)
-	f.admin("ALTER DATABASE app ALLOW_CONNECTIONS false")
-	started := f.admin("SELECT min(backend_start) FROM pg_stat_activity")
+	f.superuserSQL("ALTER DATABASE app ALLOW_CONNECTIONS false")
+	started := f.superuserSQL("SELECT min(backend_start) FROM pg_stat_activity")
 	f.restartAgent()
 	f.superviseOnce()
 	f.wantSQL("TABLE t", "42")
 	f.wantNoLeftovers()
-	if f.admin("SELECT min(backend_start) FROM pg_stat_activity") != started {
+	if f.superuserSQL("SELECT min(backend_start) FROM pg_stat_activity") != started {
 		f.t.Error("killing the orphaned processes restarted the server")
 	}
 }
@@ -553,7 +554,7 @@ func (f *fixture) testStorageLimit() {
 	f.engine.Docker("exec", f.container(), "touch", "/tmp/continue")
 	f.wantError(<-done, "read-only transaction")
 
-	_, err := f.restore(f.command(), f.backup(), "bk_safety")
+	_, err := f.restore(f.newCommandContext(), f.backup(), "bk_safety")
 	f.must(err)
 	f.password = "another password"
 	f.provision()
@@ -646,7 +647,7 @@ func (f *fixture) testHostileDumps() {
 		f.wantSQL("TABLE t", "42")
 	}
 	f.engine.Docker("exec", f.container(), "test", "!", "-e", "/tmp/escaped")
-	if settings := f.admin("TABLE pg_db_role_setting"); settings != "" {
+	if settings := f.superuserSQL("TABLE pg_db_role_setting"); settings != "" {
 		f.t.Errorf("a dump changed role settings: %s", settings)
 	}
 	f.wantNoLeftovers()
@@ -656,25 +657,25 @@ func (f *fixture) testRemove() {
 	id := api.DBPayload{DatabaseID: f.payload.DatabaseID}
 	remove := api.DBRemovePayload{DatabaseID: id.DatabaseID, FinalBackupID: "bk_final"}
 	f.sql("CREATE TABLE t AS SELECT 42 AS n")
-	_, err := f.Purge(f.command(), id)
+	_, err := f.Purge(f.newCommandContext(), id)
 	f.wantError(err, "still exists")
 
 	// A failed dump is not registered, and nothing is deleted.
-	f.admin("ALTER ROLE " + dumpRole + " NOLOGIN")
-	_, err = f.Remove(f.command(), remove)
+	f.superuserSQL("ALTER ROLE " + dumpRole + " NOLOGIN")
+	_, err = f.Remove(f.newCommandContext(), remove)
 	f.wantError(err, "nothing was deleted")
 	if b := f.cfg.Backups.Get(remove.FinalBackupID); b != nil {
 		f.t.Errorf("a failed dump was registered: %+v", b)
 	}
 	f.wantSQL("TABLE t", "42")
-	f.admin("ALTER ROLE " + dumpRole + " LOGIN")
+	f.superuserSQL("ALTER ROLE " + dumpRole + " LOGIN")
 
-	_, err = f.Stop(f.command(), id)
+	_, err = f.Stop(f.newCommandContext(), id)
 	f.must(err)
-	res, err := f.Remove(f.command(), remove)
+	res, err := f.Remove(f.newCommandContext(), remove)
 	f.must(err)
 	f.restartAgent()
-	if again, err := f.Remove(f.command(), remove); err != nil || *again.Backup != *res.Backup {
+	if again, err := f.Remove(f.newCommandContext(), remove); err != nil || *again.Backup != *res.Backup {
 		f.t.Errorf("rerun = %+v, %v, want the backup %+v", again.Backup, err, res.Backup)
 	}
 	for _, list := range [][]string{{"ps", "-a"}, {"volume", "ls"}, {"network", "ls"}} {
@@ -685,11 +686,11 @@ func (f *fixture) testRemove() {
 
 	f.payload.DatabaseID = newID("db")
 	f.provision()
-	_, err = f.restore(f.command(), sourceOf(res.Backup), "")
+	_, err = f.restore(f.newCommandContext(), sourceOf(res.Backup), "")
 	f.must(err)
 	f.wantSQL("TABLE t", "42")
 	kept := f.backup()
-	_, err = f.Purge(f.command(), id)
+	_, err = f.Purge(f.newCommandContext(), id)
 	f.must(err)
 	if list, err := f.cfg.Backups.List(); err != nil || len(list) != 1 || list[0].BackupID != kept.BackupID {
 		f.t.Errorf("after the purge, backups = %+v, %v, want only %s", list, err, kept.BackupID)

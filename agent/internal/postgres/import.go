@@ -25,7 +25,7 @@ const (
 	// maxImportExpansion limits an uncompressed dump to this multiple of the
 	// database's storage limit. SQL text can be larger than the stored rows.
 	maxImportExpansion = 10
-	// stallTimeout is how long a download may deliver nothing.
+	// stallTimeout is how long a download may go without receiving data.
 	stallTimeout = 2 * time.Minute
 )
 
@@ -55,8 +55,9 @@ func (c cluster) importUntrusted(ctx context.Context, dump *sqldump.Dump) (api.I
 	return c.importDump(ctx, dump)
 }
 
-// importDump loads an untrusted dump into the scratch database. An archive is
-// converted to SQL, so that the same statements are skipped in every format.
+// importDump loads an untrusted dump into the scratch database. A pg_dump archive is
+// first converted to SQL, so that [sqldump.Load] filters out the same statements
+// whatever the dump's format.
 func (c cluster) importDump(ctx context.Context, dump *sqldump.Dump) (api.ImportSummary, error) {
 	if dump.Format == sqldump.Plain {
 		return c.loadSQL(ctx, dump)
@@ -86,7 +87,7 @@ func (c cluster) importDump(ctx context.Context, dump *sqldump.Dump) (api.Import
 	return summary, cmp.Or(dump.Err(), err)
 }
 
-// convert writes an archive as an SQL script.
+// convert runs pg_restore to write a pg_dump archive to w as an SQL script.
 func (c cluster) convert(ctx context.Context, w io.Writer, archive *sqldump.Dump) error {
 	err := c.stream(ctx, w, archive, "pg_restore", "--format="+string(archive.Format), "--file=-")
 	if err == nil {
@@ -94,7 +95,7 @@ func (c cluster) convert(ctx context.Context, w io.Writer, archive *sqldump.Dump
 	}
 	if err != nil {
 		return api.Errorf(api.Invalid, "cannot read the archive, which may be truncated or corrupt: %v",
-			detail(err))
+			errorDetail(err))
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 func (m *Manager) Provision(
 	ctx context.Context, p api.DBProvisionPayload, secrets api.CommandSecrets,
 ) (status api.DatabaseStatus, err error) {
-	verifier, err := verifierFor(p.DatabaseID, secrets)
+	verifier, err := passwordVerifierFor(p.DatabaseID, secrets)
 	if err != nil {
 		return status, err
 	}
@@ -31,7 +31,7 @@ func (m *Manager) Provision(
 	return status, m.provision(ctx, db, previous, next, p.RequireData, secrets.Registries)
 }
 
-func verifierFor(id string, secrets api.CommandSecrets) (string, error) {
+func passwordVerifierFor(id string, secrets api.CommandSecrets) (string, error) {
 	i := slices.IndexFunc(secrets.Databases, func(c api.DatabaseCredential) bool { return c.DatabaseID == id })
 	if i < 0 {
 		return "", api.Errorf(api.Invalid, "the server did not send the password of database %s", id)
@@ -128,7 +128,7 @@ func (m *Manager) apply(ctx context.Context, r record, mayCreate bool) error {
 
 // rollBack reverts a database to its recorded state after a failed command.
 func (m *Manager) rollBack(ctx context.Context, db *database, r record) (err error) {
-	db.clean = false // the cleanup restores the password
+	db.clean = false // makes [Manager.cleanUp] run, which restores the previous password
 	if r.Stopped {
 		err = m.converge(ctx, db, r)
 	} else {
@@ -160,7 +160,7 @@ func (m *Manager) Remove(ctx context.Context, p api.DBRemovePayload) (res api.Ba
 	if p.FinalBackupID != "" {
 		if res, err = m.finalBackup(ctx, db, r, p.FinalBackupID); err != nil {
 			return res, fmt.Errorf("nothing was deleted, because the final backup failed "+
-				"(use --skip-backup to remove the database anyway): %v", detail(err))
+				"(use --skip-backup to remove the database anyway): %v", errorDetail(err))
 		}
 	}
 	fault.CrashPoint("database final backup taken")
@@ -265,10 +265,10 @@ func (m *Manager) Purge(ctx context.Context, p api.DBPayload) (res api.EmptyResu
 	return res, m.records.delete(p.DatabaseID)
 }
 
-// detail returns an error's message without the code of an [api.Error]. Use it
+// errorDetail returns an error's message without the code of an [api.Error]. Use it
 // instead of wrapping: for a wrapped api.Error, the dispatcher reports only the
-// detail and drops the added context.
-func detail(err error) string {
+// Detail field and drops the added context.
+func errorDetail(err error) string {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Detail
 	}

@@ -137,8 +137,8 @@ func (m *Manager) save(db *database, r record) error {
 	return nil
 }
 
-// withCluster runs fn on a database that is supposed to be running, and then
-// removes whatever fn left behind.
+// withCluster runs fn on the PostgreSQL server ([cluster]) of a database, and then
+// cleans up after fn. It fails if the database is unknown, stopped or removed.
 func (m *Manager) withCluster(ctx context.Context, id string, fn func(cluster, record) error) error {
 	db, r := m.acquire(id)
 	defer m.release(ctx, db)
@@ -153,8 +153,8 @@ func (m *Manager) withCluster(ctx context.Context, id string, fn func(cluster, r
 	return m.runTask(ctx, db, *r, fn)
 }
 
-// prepare returns a database's cluster once it is ready and clean. The caller must
-// hold db.busy.
+// prepare starts a database's PostgreSQL server if necessary, waits until it is ready,
+// and cleans up after any interrupted command. The caller must hold db.busy.
 func (m *Manager) prepare(ctx context.Context, db *database, r record) (cluster, error) {
 	c, err := m.start(ctx, r)
 	if err == nil {

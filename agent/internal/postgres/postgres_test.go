@@ -52,9 +52,9 @@ func TestProvisionRevalidatesThePassword(t *testing.T) {
 		"newline":        {DatabaseID: "db_1", Name: "orders", Password: "long enough\n"},
 		"empty":          {DatabaseID: "db_1", Name: "orders"},
 	} {
-		_, err := verifierFor("db_1", api.CommandSecrets{Databases: []api.DatabaseCredential{credential}})
+		_, err := passwordVerifierFor("db_1", api.CommandSecrets{Databases: []api.DatabaseCredential{credential}})
 		if !errors.Is(err, api.Invalid) || strings.Contains(err.Error(), "long enough") {
-			t.Errorf("%s: verifierFor() = %v, want an invalid error without the password", name, err)
+			t.Errorf("%s: passwordVerifierFor() = %v, want an invalid error without the password", name, err)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestTrailerWriter(t *testing.T) {
 	}
 }
 
-func TestToolErrorOmitsRows(t *testing.T) {
+func TestToolErrorOmitsTableData(t *testing.T) {
 	for stderr, want := range map[string]string{
 		"pg_restore: while PROCESSING TOC:\npg_restore: error: COPY failed for table \"t\": ERROR:  duplicate key\n" +
 			"DETAIL:  Key (card)=(4111) already exists.\n": "ERROR:  duplicate key",
@@ -162,7 +162,7 @@ func TestCheckSpace(t *testing.T) {
 	}
 }
 
-func TestSplitRespectsLimitsAndLosesNothing(t *testing.T) {
+func TestSplitReportRespectsLimitsAndLosesNothing(t *testing.T) {
 	whole := api.DatabaseReport{
 		Databases: []api.DatabaseStatus{{DatabaseID: "db_1", State: api.DatabaseRunning}},
 		Logs:      []api.DatabaseLog{{DatabaseID: "db_1"}},
@@ -230,7 +230,7 @@ func TestFetchErrorsOmitTheURL(t *testing.T) {
 	}
 }
 
-func TestRerunThatCannotCheckTheSwapIsUnknown(t *testing.T) {
+func TestImportRerunHasUnknownOutcomeIfEarlierAttemptCannotBeChecked(t *testing.T) {
 	m, err := New(Config{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,8 @@ import (
 
 // A record is the desired state of a database. It is first written once the
 // database has run, so a database with a record must never be initialized again.
-// It survives a rejoin; the server decides whether the new node owns the database.
+// The record remains if the machine joins again as a new node; the server then decides
+// whether that node owns the database.
 type record struct {
 	ID    string           `json:"id"`
 	Spec  api.DatabaseSpec `json:"spec"`

@@ -55,8 +55,8 @@ func (r *Reporter) reportAll(ctx context.Context) error {
 		}
 		report := api.DatabaseReport{Backups: backups[db.id]}
 		if record.Removed {
-			// A restored server may have no record of the removal. Without a spec, the
-			// status cannot cause the database to be adopted.
+			// A server that was restored from a backup may have no record of the removal.
+			// Omit the spec, so that the server cannot register the database again.
 			report.Databases = []api.DatabaseStatus{{
 				DatabaseID: db.id, State: api.DatabaseStopped, Message: errRemoved(record.Spec.Name).Detail,
 			}}
@@ -121,7 +121,7 @@ func (r *Reporter) newLogs(ctx context.Context, id string) []api.DatabaseLog {
 }
 
 // split divides the report of at most one database into valid requests of less than
-// maxBytes. The status is in the first, and log lines stay in order.
+// maxBytes. The status is in the first request, and log lines stay in order.
 func split(r api.DatabaseReport, maxBytes int) []api.DatabaseReport {
 	if len(r.Databases)+len(r.Backups)+len(r.Logs) == 0 {
 		return nil

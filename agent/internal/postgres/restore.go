@@ -20,17 +20,20 @@ import (
 type loader struct {
 	// open returns the dump and its size, or 0 if the size is unknown.
 	open func(context.Context) (io.ReadCloser, int64, error)
-	// load loads the dump into the scratch database.
+	// load loads the dump into the scratch database, a temporary database that can
+	// then be swapped with the live one.
 	load func(cluster, context.Context, *sqldump.Dump) (api.ImportSummary, error)
-	// fallback, if set, makes a second attempt after load failed to resolve a name.
+	// fallback, if set, is tried if load fails with a "does not exist" error from
+	// PostgreSQL.
 	fallback func(cluster, context.Context, *sqldump.Dump) (api.ImportSummary, error)
 	// maxExpansion limits the uncompressed dump to a multiple of the storage limit.
 	// Zero means no limit.
 	maxExpansion int64
 }
 
-// loadOptions configures a session of the load role. Asynchronous commit is safe,
-// because committing the swap flushes all earlier writes to disk.
+// loadOptions is the PGOPTIONS value for the session that loads a dump as loadRole.
+// Asynchronous commit is safe, because the later commit that swaps the scratch and live
+// databases flushes all earlier writes to disk.
 const loadOptions = "-c role=" + appRole + " -c default_transaction_read_only=off -c synchronous_commit=off"
 
 // Restore handles the db.restore command.
@@ -62,8 +65,8 @@ func (m *Manager) backupLoader(
 	} else if src.Copy != nil {
 		size = src.Copy.SizeBytes
 	}
-	// pg_restore is faster, but always sets an empty search path, with which functions
-	// that use unqualified names fail.
+	// Try pg_restore first, because it is faster than importDump. It always sets an empty
+	// search path, however, which breaks functions that use unqualified names.
 	l := loader{load: cluster.restoreArchive, fallback: cluster.importDump}
 	l.open = func(ctx context.Context) (io.ReadCloser, int64, error) {
 		content, err := open(ctx, src, secrets)
@@ -100,14 +103,14 @@ func (m *Manager) replaceContents(
 			res.ImportSummary = last.Summary // an earlier attempt succeeded
 			return nil
 		}
-		if err := c.checkMode(ctx, mode); err != nil {
+		if err := c.checkEmptyUnlessReplacing(ctx, mode); err != nil {
 			return err
 		}
 		if res.ImportSummary, err = c.loadScratch(ctx, r.Spec, l); err != nil {
 			return err
 		}
 		fault.CrashPoint("database loaded")
-		if err := c.checkMode(ctx, mode); err != nil {
+		if err := c.checkEmptyUnlessReplacing(ctx, mode); err != nil {
 			return err
 		}
 		if safetyBackupID != "" {
@@ -132,7 +135,7 @@ func (m *Manager) replaceContents(
 	return res, err
 }
 
-func (c cluster) checkMode(ctx context.Context, mode api.ImportMode) error {
+func (c cluster) checkEmptyUnlessReplacing(ctx context.Context, mode api.ImportMode) error {
 	if mode == api.ImportReplace {
 		return nil
 	}
@@ -140,7 +143,7 @@ func (c cluster) checkMode(ctx context.Context, mode api.ImportMode) error {
 }
 
 // commit swaps in the scratch database. After an error, it finds out whether the
-// swap took effect, because the server may have crashed just after committing.
+// swap took effect, because PostgreSQL may have crashed just after committing.
 func (c cluster) commit(ctx context.Context, r record, marker swapMarker) error {
 	swapErr := c.swap(ctx, marker)
 	if swapErr == nil {

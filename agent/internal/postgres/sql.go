@@ -17,8 +17,9 @@ const (
 	appRole   = api.PostgresUser
 	// dumpRole reads all rows, regardless of grants and row-level security.
 	dumpRole = "beckon_dump"
-	// loadRole can only switch to the app role. Unlike a session of that role, it
-	// is not subject to the app's settings and connection limit.
+	// loadRole restores dumps. Its only privilege is to switch to the app role. Unlike
+	// a session that logs in as the app role, it is not subject to that role's
+	// settings and connection limit.
 	loadRole = "beckon_load"
 )
 
@@ -40,8 +41,8 @@ func (c cluster) createScratch(ctx context.Context) error {
 	return nil
 }
 
-// configure creates the roles and sets the app's password. It creates the app's
-// database only if create is set.
+// configure creates the roles and sets the app's password from its SCRAM verifier.
+// It creates the app's database only if create is set.
 func (c cluster) configure(ctx context.Context, verifier string, create bool) error {
 	_, err := c.admin(ctx, fmt.Sprintf(`
 SELECT to_regrole('%[1]s') IS NULL AS new_roles,
@@ -68,8 +69,9 @@ ALTER ROLE %[1]s PASSWORD '%[6]s';
 	return nil
 }
 
-// A dump runs as the app role, and PostgreSQL lets every role change its own
-// settings. They are saved in a table, so that they can be reverted after a crash.
+// The statements in an imported dump run as the app role, and PostgreSQL lets every
+// role change its own settings. The settings are therefore saved in a table first, so
+// that they can be reverted even after a crash.
 const (
 	saveAppSettings = `CREATE TABLE saved_app_settings AS
   SELECT * FROM pg_db_role_setting WHERE setrole = '` + appRole + `'::regrole;
@@ -86,7 +88,8 @@ const (
 )
 
 // cleanUp ends the processes and sessions of earlier commands, drops their
-// databases, and reverts what a dump can change outside the scratch database.
+// temporary databases, and reverts the role settings and password, which loading a
+// dump can change.
 func (c cluster) cleanUp(ctx context.Context, verifier string) error {
 	err := c.killTasks(ctx)
 	if err == nil {
@@ -109,8 +112,8 @@ SELECT format('ALTER ROLE %[1]s PASSWORD %%L', '%[7]s') FROM pg_authid
 	return nil
 }
 
-// A swapMarker identifies the command that loaded the live database. It is the
-// database's comment, so it commits together with the swap.
+// A swapMarker identifies the restore or import command that loaded the live database.
+// It is stored as the database's comment, so it commits together with [cluster.swap].
 type swapMarker struct {
 	CommandID string            `json:"command_id"`
 	Summary   api.ImportSummary `json:"summary"`

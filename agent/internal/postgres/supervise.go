@@ -55,8 +55,9 @@ func (m *Manager) supervise(ctx context.Context, db *database) {
 	}
 }
 
-// converge makes the engine match a database's record, and removes what
-// interrupted commands left behind. The caller must hold db.busy.
+// converge starts, stops or removes a database's container to match r, the desired
+// state stored on this node. It also removes what interrupted commands left behind.
+// The caller must hold db.busy.
 func (m *Manager) converge(ctx context.Context, db *database, r record) error {
 	switch {
 	case r.Removed && db.clean:
@@ -66,7 +67,8 @@ func (m *Manager) converge(ctx context.Context, db *database, r record) error {
 		db.clean = err == nil
 		return err
 	case r.Stopped:
-		// The container keeps the network in place for linked apps.
+		// Keep a stopped container, so that the database's network remains for the apps
+		// that are attached to it.
 		_, err := m.ensureContainer(ctx, r)
 		return errors.Join(err, m.stop(ctx, r.ID))
 	}
@@ -90,7 +92,7 @@ func (m *Manager) observe(ctx context.Context, db *database, repairErr error) ap
 	defer db.observeMu.Unlock()
 	status, err := m.measure(ctx, db)
 	if err = cmp.Or(repairErr, err); err != nil {
-		status.Message = cmp.Or(status.Message, api.Truncate(detail(err), api.MaxMessage))
+		status.Message = cmp.Or(status.Message, api.Truncate(errorDetail(err), api.MaxMessage))
 	}
 	if ctx.Err() == nil {
 		m.setStatus(db, status)

@@ -117,7 +117,8 @@ func get(ctx context.Context, conn net.Conn, url string) error {
 	return nil
 }
 
-// withoutAddresses removes ephemeral ports, which would make each error unique.
+// withoutAddresses removes the network addresses from err. They include an ephemeral
+// port, which would make each error message different.
 func withoutAddresses(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err

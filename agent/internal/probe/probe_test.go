@@ -17,7 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// portDialer connects port 80 to an address, or to nothing if that is empty.
+// portDialer forwards connections for port 80 to address and refuses all other ports.
+// If address is empty, connections succeed but never respond.
 type portDialer struct {
 	address string
 	refuse  atomic.Bool

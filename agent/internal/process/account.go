@@ -25,10 +25,11 @@ type idRange struct{ first, count int64 }
 
 func (r idRange) contains(id int64) bool { return id >= r.first && id < r.first+r.count }
 
-// Apps get their IDs from ranges that https://systemd.io/UIDS-GIDS lists as
-// unused. largeIDRange is also above the defaults of SSSD and /etc/subuid, and is so
-// large that agents sharing a host can pick at random without coordinating.
-// smallIDRange is for containers that have only 65,536 IDs.
+// Apps get their user and group IDs from ranges that https://systemd.io/UIDS-GIDS
+// lists as unused. largeIDRange is also above the default ranges of SSSD and
+// /etc/subuid, and is so large that agents sharing a host can pick IDs at random
+// without coordinating. smallIDRange is for an agent that runs in a container whose
+// user namespace has only 65,536 IDs.
 var (
 	largeIDRange = idRange{2_100_000_000, 47_000_000}
 	smallIDRange = idRange{60_706, 478}

@@ -191,7 +191,8 @@ func (c *child) terminate(signal syscall.Signal, timeout time.Duration) {
 	}
 }
 
-// cleanup kills any processes the child left behind and drains its output.
+// cleanup kills any processes the child left behind and drains its output. id is the
+// instance ID.
 func (c *child) cleanup(id string, log *slog.Logger) {
 	_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL) // the group may be empty
 	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)

@@ -44,7 +44,7 @@ type Limits struct {
 	CPUCores float64 `json:"cpu_cores,omitempty"` // 0 means unlimited
 	MemBytes int64   `json:"mem_bytes,omitempty"` // 0 means unlimited
 	// Pids limits processes and threads; -1 means unlimited. Zero applies
-	// [api.DefaultPidsLimit] where possible, and causes no warning elsewhere.
+	// [api.DefaultPidsLimit], without a warning if the host cannot enforce it.
 	Pids int64 `json:"pids,omitempty"`
 }
 
@@ -59,8 +59,9 @@ const (
 )
 
 // Create creates a stopped instance, and the app's data directory if it is
-// missing. It calls populate to write the instance's files to root, owned by
-// owner if that is not nil. On failure, no part of the instance remains.
+// missing. It calls populate to write the instance's files to the directory root. If
+// owner is not nil, populate must make that user the owner of the files. On failure,
+// no part of the instance remains.
 func (d *Driver) Create(s Spec, populate func(root string, owner *Owner) error) error {
 	if !validName(s.App) || !validName(s.ID) {
 		return fmt.Errorf("create instance: invalid ID %q or app %q", s.ID, s.App)
@@ -76,7 +77,7 @@ func (d *Driver) Create(s Spec, populate func(root string, owner *Owner) error) 
 	}
 	defer release()
 	staged := instanceDir(filepath.Join(tempDir, s.ID))
-	if err := d.build(staged, s, owner, populate); err != nil {
+	if err := d.writeInstanceDir(staged, s, owner, populate); err != nil {
 		return err
 	}
 	if err := disk.Sync(d.dir); err != nil {
@@ -117,7 +118,7 @@ func mkdirLocked(path string) (release func(), err error) {
 	}, nil
 }
 
-func (d *Driver) build(staged instanceDir, s Spec, owner *Owner, populate func(string, *Owner) error) error {
+func (d *Driver) writeInstanceDir(staged instanceDir, s Spec, owner *Owner, populate func(string, *Owner) error) error {
 	for _, dir := range []string{rootDir, logDir} {
 		if err := os.MkdirAll(staged.path(dir), 0o700); err != nil {
 			return fmt.Errorf("create instance directory: %w", err)

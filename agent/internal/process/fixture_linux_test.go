@@ -52,7 +52,7 @@ type fixture struct {
 	self string // the test binary
 }
 
-// newFixture makes the test parallel.
+// newFixture marks the test as parallel and returns a fixture in a new directory.
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
 	return fixtureIn(t, t.TempDir())
@@ -160,7 +160,7 @@ func (f *fixture) waitState(id string, want workload.State) (inst workload.Insta
 	return inst
 }
 
-// waitLine waits for a log line and returns the last 100.
+// waitLine waits for a log line and returns the last 100 lines.
 func (f *fixture) waitLine(id, want string) (lines []string) {
 	f.t.Helper()
 	f.until("log line "+want, func() bool {

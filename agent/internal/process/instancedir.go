@@ -16,8 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
 
+// Names of the files and subdirectories in an instance's directory.
 const (
-	rootDir     = "root"
+	rootDir     = "root" // the working directory of the process
 	logDir      = "logs"
 	specFile    = "spec.json"
 	desiredFile = "desired.json"
@@ -52,7 +53,7 @@ type desiredState struct {
 	Stopped   bool   `json:"stopped,omitempty"`   // stopped explicitly
 	Recovered bool   `json:"recovered,omitempty"` // launched by Recover rather than Start
 
-	// Start copies the restart policy from the spec.
+	// The restart policy, which [Driver.Start] copies from the spec.
 	Restart     RestartPolicy `json:"restart"`
 	MaxRestarts int           `json:"max_restarts,omitempty"`
 }
@@ -138,9 +139,9 @@ func overwrite(path string, data []byte) error {
 }
 
 // inspect builds a Process from the instance's files. A corrupt file produces a
-// warning rather than an error, so that the instance stays visible. With a
-// corrupt spec it has no identity; corrupt desired or observed state is treated
-// as empty until it is rewritten.
+// warning rather than an error, so that the instance stays visible. If the spec
+// is corrupt, the Process has no identity. A corrupt desired or observed state
+// file is treated as empty until it is rewritten.
 func (dir instanceDir) inspect() (Process, error) {
 	s, err := load[spec](dir, specFile)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -274,7 +275,8 @@ func (dir instanceDir) acquireLock(timeout time.Duration) (*os.File, error) {
 }
 
 // adoptLock is called by the supervisor with the file from acquireLock. It
-// verifies the lock and writes the supervisor's PID to it for use by signal.
+// verifies the lock and writes the supervisor's PID to the lock file, where the
+// signal method reads it.
 func (dir instanceDir) adoptLock(lock *os.File) error {
 	want, err := os.Stat(dir.path(lockFile))
 	if err != nil {

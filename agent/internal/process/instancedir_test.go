@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// Supervisors outlive upgrades and downgrades of the agent, so the two can have
-// different versions. Fields may be added to the files that they share, but the
-// fields below must remain.
+// The supervisor process of an instance keeps running when the agent is upgraded or
+// downgraded, so a supervisor and the agent can have different versions. Fields may be
+// added to the files that they share, but the fields below must remain.
 func TestFileFormatsAreStable(t *testing.T) {
 	for _, tc := range []struct {
 		name    string

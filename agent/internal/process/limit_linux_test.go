@@ -25,7 +25,7 @@ func fakeCgroupRoot(t *testing.T, controllers string) string {
 	return root
 }
 
-func TestLimitFiles(t *testing.T) {
+func TestLimiterWritesCgroupFilesAndDetectsOOMKills(t *testing.T) {
 	root := fakeCgroupRoot(t, "cpuset cpu io memory pids\n")
 	l, warnings := newLimiterAt(root, "dep_1", Limits{CPUCores: 0.5, MemBytes: 32 << 20})
 	if len(warnings) != 0 {

@@ -82,7 +82,7 @@ func (l *logWriter) copy(stream string, r io.Reader) {
 }
 
 // write appends lines, giving each a distinct timestamp so that readers can
-// resume from it.
+// use the timestamp of the last line that they read as a cursor.
 func (l *logWriter) write(stream string, lines []string) {
 	if len(lines) == 0 {
 		return

@@ -1,7 +1,7 @@
-// Package process runs instances as ordinary host processes, for nodes without
-// Docker. It contains no deployment logic. Each instance has a supervisor: a
-// copy of the agent binary in its own session, which keeps the instance running
-// and records its state even while the agent is down.
+// Package process runs app instances as ordinary host processes instead of containers,
+// for nodes without Docker. It contains no deployment logic. Each instance has a
+// supervisor: a copy of the agent binary in its own Unix session, which keeps the
+// instance running and records its state even while the agent is down.
 //
 // An instance's directory contains:
 //
@@ -47,7 +47,7 @@ type Driver struct {
 	supervisor []string
 	log        *slog.Logger
 
-	dirMu sync.Mutex // guards the directories that instances share, and ID allocation
+	dirMu sync.Mutex // guards the directories that instances share, and user ID allocation
 
 	mu              sync.Mutex
 	children        map[int]bool        // PIDs of supervisors that this process must reap
@@ -73,9 +73,9 @@ func New(cfg Config) *Driver {
 // DefaultDir returns the [Config.Dir] for the apps of an agent.
 func DefaultDir(state string) string { return NamedDir(state, "apps") }
 
-// NamedDir returns a [Config.Dir] that belongs to an agent's state directory.
-// For root it is a sibling of the state directory, which other users cannot
-// traverse. Otherwise it is a subdirectory.
+// NamedDir returns a [Config.Dir] for the agent with the given state directory:
+// STATE/NAME, or STATE-NAME if the agent is root. A root agent runs apps as other
+// users, who cannot traverse the state directory.
 func NamedDir(state, name string) string {
 	if os.Geteuid() == 0 {
 		return filepath.Clean(state) + "-" + name
@@ -153,7 +153,7 @@ func (d *Driver) List(app string) (found []Process, err error) {
 	return found, nil
 }
 
-// instanceDirs returns the directories of an app, or of all apps if app is
+// instanceDirs returns the instance directories of an app, or of all apps if app is
 // empty.
 func (d *Driver) instanceDirs(app string) (all []instanceDir, err error) {
 	apps, err := subdirNames(d.dir)

@@ -33,8 +33,9 @@ func TestProcessSurvivesAgentCrash(t *testing.T) {
 	}
 }
 
-// An agent that crashes in Start leaves a supervisor that has not run yet. The
-// next agent must use that supervisor instead of launching another.
+// An agent that crashes in Start can leave behind a supervisor process that has been
+// launched but has not started the instance yet. The restarted agent must use that
+// supervisor instead of launching another.
 func TestCrashDuringStartDoesNotDuplicateProcess(t *testing.T) {
 	f := newFixture(t)
 	id := f.create(f.spec("shop", "echo >>runs; wc -l <runs; "+idleScript, api.Service{Restart: api.RestartAlways}))

@@ -33,7 +33,7 @@ func NewRuntime(d *Driver) *Runtime { return &Runtime{driver: d} }
 // available.
 func (r *Runtime) Info(context.Context) (workload.Info, error) {
 	bootID, _ := hostinfo.Uptime()
-	return workload.Info{Version: kernel(), Health: api.RuntimeHealth{Available: true}, BootID: bootID}, nil
+	return workload.Info{Version: kernelVersion(), Health: api.RuntimeHealth{Available: true}, BootID: bootID}, nil
 }
 
 // List returns the instances of an app, or of all apps if app is empty. If an
@@ -67,8 +67,9 @@ func (p Process) instance() workload.Instance {
 	}
 	switch {
 	case p.State == Starting:
-		// The recorded outcome is that of an earlier run. If the caller sees Created
-		// and calls Start, Start waits for the supervisor that is already starting.
+		// The recorded exit status, error and restart count belong to an earlier run,
+		// so clear them. Reporting Created is safe: if the caller then calls Start, it
+		// waits for the supervisor that is already starting.
 		inst.State, inst.Exit, inst.Error, inst.Restarts = workload.Created, nil, "", 0
 	case p.Lost && !p.Stopped:
 		inst.Error = cmp.Or(inst.Error, "the process lost its supervisor")

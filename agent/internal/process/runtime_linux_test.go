@@ -191,7 +191,7 @@ func TestCreateRejectsUnsafeArchive(t *testing.T) {
 	}
 }
 
-func TestLogIsBoundedText(t *testing.T) {
+func TestLogIsSizeLimitedAndValidUTF8(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	f := newFixture(t)
 	id := f.run("shop", `yes $(printf %0127d 0) | head -n 98304; printf '\377\n%05000d\n' 0`, api.Service{})

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel returns the kernel name and release.
-func kernel() string {
+// kernelVersion returns the kernel name and release.
+func kernelVersion() string {
 	release, err := os.ReadFile("/proc/sys/kernel/osrelease")
 	if err != nil {
 		return "linux"

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// kernel returns the operating system name.
-func kernel() string { return runtime.GOOS }
+// kernelVersion returns the operating system name.
+func kernelVersion() string { return runtime.GOOS }
 
 // restrictChildren is a no-op. Descriptors are closed by close-on-exec.
 func restrictChildren() error { return nil }

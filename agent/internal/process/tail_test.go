@@ -50,7 +50,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 			if len(got) != want {
 				t.Errorf("%s: %d lines, want %d", desc, len(got), want)
 			}
-			got = got[:1]
+			got = got[:1] // the first line stays, so later counts are 1 + the new lines
 		}
 		expect("existing lines", 4)
 		write(5, 10)

@@ -10,8 +10,9 @@ import (
 // clockTick is the unit of CPU times in /proc (1/USER_HZ).
 const clockTick = 10 * time.Millisecond
 
-// usage scans /proc once and sums usage by session. An instance's processes
-// share a session; its leader is the supervisor, which is not counted.
+// usage returns, by PID, the total resource usage of the Unix session that each of
+// pids belongs to. It scans /proc once. An instance's processes share a session. The
+// session leader is the instance's supervisor, which is not counted.
 func usage(pids []int) map[int]Usage {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -22,7 +23,7 @@ func usage(pids []int) map[int]Usage {
 	if err != nil {
 		return nil
 	}
-	sessions, bySession := map[int]int{}, map[int]Usage{}
+	sessionByPID, bySession := map[int]int{}, map[int]Usage{}
 	buffer := make([]byte, 1024)
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
@@ -33,14 +34,14 @@ func usage(pids []int) map[int]Usage {
 		if !ok || session == pid {
 			continue
 		}
-		sessions[pid] = session
+		sessionByPID[pid] = session
 		used.CPU += bySession[session].CPU
 		used.MemBytes += bySession[session].MemBytes
 		bySession[session] = used
 	}
 	found := map[int]Usage{}
 	for _, pid := range pids {
-		if session, ok := sessions[pid]; ok {
+		if session, ok := sessionByPID[pid]; ok {
 			found[pid] = bySession[session]
 		}
 	}

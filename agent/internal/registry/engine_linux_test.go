@@ -28,7 +28,7 @@ type engineFixture struct {
 	driver *docker.Driver
 }
 
-func TestEngines(t *testing.T) {
+func TestPullAndPushWithRealEngines(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	for _, kind := range []engine.Kind{engine.Docker, engine.Docker26, engine.Containerd, engine.Podman} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -56,7 +56,8 @@ func TestEngines(t *testing.T) {
 
 func (f engineFixture) images() string { return f.daemon.Docker("images", "--digests", "--no-trunc") }
 
-// ensure calls EnsureImage with the endpoint in the engine's network namespace.
+// ensure calls EnsureImage inside the engine's network namespace, so that the engine
+// can reach the registry proxy on its loopback address.
 func (f engineFixture) ensure(req docker.ImageRequest) (img docker.Image, err error) {
 	err = f.daemon.Network.Do(func() (err error) {
 		img, err = f.driver.EnsureImage(f.t.Context(), req)
@@ -71,7 +72,7 @@ func (f engineFixture) addImage() (root, layer ocispec.Descriptor) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	rootfs = append(rootfs, make([]byte, 512*len(f.t.Name()))...) // do not share it with other tests
+	rootfs = append(rootfs, make([]byte, 512*len(f.t.Name()))...) // pad it so that each test has its own layer
 	var compressed bytes.Buffer
 	w := gzip.NewWriter(&compressed)
 	w.Write(rootfs)
@@ -142,7 +143,7 @@ func testFailedPulls(f engineFixture) {
 			f.t.Errorf("EnsureImage() = %v, want %s with %q", err, reason, text)
 		}
 	}
-	_, err := f.driver.EnsureImage(f.t.Context(), req) // the engine has another loopback interface
+	_, err := f.driver.EnsureImage(f.t.Context(), req) // outside the engine's network namespace
 	expect(err, docker.Unsupported, "cannot reach the agent on 127.0.0.1")
 
 	f.corrupt(layer)

@@ -30,9 +30,10 @@ type PullRequest struct {
 	Progress io.Writer
 }
 
-// Pull serves one image as [Tag] while run makes the engine pull it. The engine can
-// read only content that is reachable from req.Digest. Interrupted downloads are
-// resumed until they have made no progress for five minutes.
+// Pull serves one image, tagged [Tag], from a temporary local registry, and calls run
+// to make the container engine pull it from there. The engine can read only content
+// that is reachable from req.Digest. Interrupted downloads are resumed until they
+// have made no progress for five minutes.
 //
 // The error wraps [ErrDigestMismatch] if content was modified, an
 // [*api.Error] if the server refused it, or [ErrNotContacted]. Errors from run and
@@ -130,7 +131,7 @@ func (p *pull) serveManifest(w http.ResponseWriter, r request, digest string, m 
 		p.add(m)
 	}
 	setContentHeaders(w, m.MediaType, m.digest, int64(len(m.content)))
-	_, _ = w.Write(m.content) // the engine reports a failure
+	_, _ = w.Write(m.content) // if the write fails, the engine's pull reports the error
 	return nil
 }
 
@@ -145,7 +146,7 @@ func (p *pull) serveBlob(w http.ResponseWriter, r request, digest string, size i
 	if err := p.req.CheckSpace(p.startBlob(digest, size)); err != nil {
 		return err
 	}
-	// Engines limit the wait for headers, but not for the body.
+	// Send the headers now: engines have a timeout for headers, but not for the body.
 	_ = http.NewResponseController(w).Flush()
 	out := &holdBackWriter{w: w, remaining: size}
 	err := client.Download{
@@ -157,7 +158,7 @@ func (p *pull) serveBlob(w http.ResponseWriter, r request, digest string, size i
 	case err != nil:
 		return fmt.Errorf("download layer %s: %w", shortDigest(digest), err)
 	default:
-		_, _ = w.Write(out.last) // the engine reports a failure
+		_, _ = w.Write(out.last) // if the write fails, the engine's pull reports the error
 	}
 	return nil
 }

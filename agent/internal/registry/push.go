@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// statTimeout bounds the check whether the server has a blob, for which the
-	// engine is waiting.
+	// statTimeout limits how long the container engine has to wait while the agent
+	// asks the server whether it already has a blob.
 	statTimeout = 10 * time.Second
 	// progressInterval is the time between progress lines for one blob.
 	progressInterval = 10 * time.Second
@@ -33,7 +33,7 @@ const (
 	spoolStepBytes = 16 << 20
 )
 
-// PushRequest describes the result of a build task.
+// PushRequest describes the push of an image that a build task produced.
 type PushRequest struct {
 	TaskID string
 	// Platform selects the image if the engine pushes an index. Its form is
@@ -43,8 +43,9 @@ type PushRequest struct {
 	Progress io.Writer
 }
 
-// Push accepts one image as [Tag] while run makes the engine push it. It then
-// uploads the image to the server and returns the digest of its manifest.
+// Push serves a temporary local registry and calls run, which must make the container
+// engine push one image to it with the tag [Tag]. Push then uploads the image to the
+// server and returns the digest of its manifest.
 //
 // The blobs that the server lacks are spooled to disk first. That keeps a slow
 // link from running into the engine's timeouts, and allows leaving out the

@@ -27,7 +27,8 @@ type response struct {
 	err      error
 }
 
-// send makes a request as an engine would. A relative path is in a repository.
+// send makes a request as a container engine would. A path without a leading slash is
+// relative to an arbitrary repository.
 func send(e registry.Endpoint, method, path string, body []byte) (r response) {
 	if !strings.HasPrefix(path, "/") {
 		path = "/v2/any/name/" + path
@@ -165,7 +166,7 @@ func TestPullReportsTheCauseOfAFailure(t *testing.T) {
 	}
 }
 
-// pushBlob pushes a blob in two requests, unless the endpoint has it.
+// pushBlob pushes a blob in two requests, unless the endpoint already has it.
 func pushBlob(e registry.Endpoint, content []byte) ocispec.Descriptor {
 	d := describe(ocispec.MediaTypeImageLayer, content)
 	if send(e, "HEAD", "blobs/"+d.Digest.String(), nil).status != http.StatusOK {
@@ -218,7 +219,7 @@ func TestPushUploadsOnlyWhatTheImageNeeds(t *testing.T) {
 	}
 }
 
-func TestPushNamesTheBodyLimitOfAProxy(t *testing.T) {
+func TestPushRejectedByProxyReportsRequiredBodyLimit(t *testing.T) {
 	s := newFakeServer()
 	s.failPut = func() error { return &client.IntermediaryError{Status: http.StatusRequestEntityTooLarge} }
 	req := registry.PushRequest{Progress: io.Discard}

@@ -125,8 +125,9 @@ func (m *Monitor) reset(health api.RegistryHealth) {
 	m.setLocked(health)
 }
 
-// record records the result of a request. failedHeartbeats is the value of m.failedHeartbeats when
-// the request began.
+// record records the result of a request. failedHeartbeats is the value of
+// m.failedHeartbeats when the request began. A failed request is ignored if a
+// heartbeat has failed since then.
 func (m *Monitor) record(err error, failedHeartbeats int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

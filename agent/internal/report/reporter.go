@@ -96,9 +96,10 @@ func (r *Reporter) step(ctx context.Context) (time.Duration, error) {
 	return delay, r.send(ctx, report)
 }
 
-// viewIsCurrent reports whether r.view can be compared with the node's state. It
-// cannot while a command result or a hello (a heartbeat that fully describes the
-// node) is waiting to be sent, because either one changes the server's records.
+// viewIsCurrent reports whether r.view, the agent's copy of the server's records, can be
+// compared with the node's state. That is not the case while a command result or a hello
+// (a heartbeat that fully describes the node) is waiting to be sent, because either one
+// changes the server's records.
 func (r *Reporter) viewIsCurrent() bool {
 	unsent, err := r.cfg.Journal.List(journal.Finished)
 	return err == nil && len(unsent) == 0 && !r.cfg.Heartbeat.HelloPending()

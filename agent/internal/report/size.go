@@ -13,8 +13,9 @@ const (
 	maxReportBytes = api.MaxBody / 2
 )
 
-// itemCount returns the number of parts into which r can be split. The volumes
-// are one item, because they replace the server's list.
+// itemCount returns the number of parts into which r can be split. All volumes
+// count as one item, because the server replaces its whole list of the node's
+// volumes with the reported list.
 func itemCount(r api.Report) int {
 	n := len(r.Events) + len(r.Deployments) + len(r.UnexpectedDeployments)
 	if r.Volumes != nil {
@@ -36,9 +37,9 @@ func truncate(r *api.Report) (truncated bool) {
 	return itemCount(*r) < before
 }
 
-// takeWithinBudget returns up to limit leading items that fit in budget, and
-// deducts their encoded size from it. The first item of a report is taken whatever
-// its size.
+// takeWithinBudget returns up to limit leading items whose JSON fits in *budget
+// bytes, and deducts their size from *budget. The first item of a report is taken
+// regardless of its size.
 func takeWithinBudget[T any](items []T, limit int, budget *int) []T {
 	for i, item := range items {
 		data, _ := json.Marshal(item) // an error surfaces when the report is sent

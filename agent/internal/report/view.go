@@ -10,8 +10,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// serverView tracks the server's records of the node's deployments. The maps
-// are keyed by deployment ID.
+// serverView is the agent's copy of what the server has recorded about this node's
+// deployments and volumes. The agent uses it to report only changes. The maps are
+// keyed by deployment ID.
 type serverView struct {
 	mu     sync.Mutex
 	asOf   time.Time       // server time of the last reset; zero before the first
@@ -19,14 +20,15 @@ type serverView struct {
 	// reported holds the last report of each deployment, whether expected or not.
 	reported map[string]api.UnexpectedDeployment
 
-	progress   map[string]string // last reported message of each running deploy
-	progressAt time.Time
+	progress   map[string]string // last reported message of each deploy in progress
+	progressAt time.Time         // when progress was last reported
 
 	volumes    []api.VolumeStatus // nil if unreported
 	hadVolumes bool               // an earlier report listed at least one volume
 }
 
-// reset marks everything as unreported.
+// reset marks everything as unreported. active lists the IDs of the deployments that
+// the server expects on this node as of server time asOf.
 func (v *serverView) reset(active []string, asOf time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -93,7 +95,8 @@ func (v *serverView) diff(asOf time.Time, observed app.Observation) (r api.Repor
 	return r
 }
 
-// markReported applies a sent report, unless the view has been reset since.
+// markReported updates the view with a report that was sent to the server. It does
+// nothing if the view was reset after the report was created.
 func (v *serverView) markReported(r api.Report) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

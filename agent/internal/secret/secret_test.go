@@ -53,7 +53,8 @@ func startService(t *testing.T) (*Service, localapi.PublicDir) {
 	return s, localapi.PublicDirFor(dir)
 }
 
-// A request returns all sets or none. Each read and denial is reported once.
+// A request returns all of the requested secret sets or none. Each read and each
+// denial is reported to the server once.
 func TestRead(t *testing.T) {
 	t.Parallel()
 	s, publicDir := startService(t)

@@ -10,13 +10,13 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Uploader sends the recorded secret reads to the server.
+// Uploader sends the server the records of local attempts to read secret sets.
 type Uploader struct {
 	service  *Service
 	client   *serverclient.Client
 	runner   *loop.Runner
 	interval time.Duration
-	throttle loop.Throttle // any local user can trigger an upload
+	throttle loop.Throttle // needed because any local user can trigger an upload
 }
 
 // NewUploader returns an Uploader that runs after each read and at least once per interval.

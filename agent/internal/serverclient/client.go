@@ -117,9 +117,9 @@ func (c *Client) Reconnect() {
 	c.SetCertificate(certificate, pins...)
 }
 
-// signedMode wraps rt for use through a TLS-intercepting proxy. Without a
+// signedModeTransport wraps rt for use through a TLS-intercepting proxy. Without a
 // certificate it encrypts the join request; with one it signs every request.
-func (c *Client) signedMode(rt http.RoundTripper, certificate *tls.Certificate, pins []seal.Pin) http.RoundTripper {
+func (c *Client) signedModeTransport(rt http.RoundTripper, certificate *tls.Certificate, pins []seal.Pin) http.RoundTripper {
 	if certificate == nil {
 		return sealingTransport{rt, c, pins[0]}
 	}

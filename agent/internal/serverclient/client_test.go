@@ -34,7 +34,7 @@ func TestDialLimitDuringOutage(t *testing.T) {
 	})
 }
 
-func TestOtherRequestsLeaveDialsForHeartbeats(t *testing.T) {
+func TestSomeDialsAreReservedForHeartbeatsDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var dials atomic.Int64
 		c := New(Config{

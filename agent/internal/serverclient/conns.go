@@ -33,10 +33,10 @@ type connTracker struct {
 // backoff delays are long, and suppressing a dial would delay recovery.
 const maxOutageDials = 10
 
-// heartbeatDials is how many of those dials are reserved for heartbeats. All loops
-// dial when the agent starts. Without a reserve they could use up the limit, and
-// heartbeats could not detect recovery.
-const heartbeatDials = 4
+// reservedHeartbeatDials is how many of maxOutageDials only heartbeats may use. All
+// of the agent's loops dial when it starts. Without this reservation they could use
+// up the limit, and heartbeats could not detect that the server is reachable again.
+const reservedHeartbeatDials = 4
 
 // heartbeatKey is the context key that marks a heartbeat request.
 type heartbeatKey struct{}
@@ -46,7 +46,7 @@ type heartbeatKey struct{}
 func (c *connTracker) allowDial(ctx context.Context) error {
 	limit := maxOutageDials
 	if ctx.Value(heartbeatKey{}) == nil {
-		limit -= heartbeatDials
+		limit -= reservedHeartbeatDials
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

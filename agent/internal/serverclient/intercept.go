@@ -21,8 +21,8 @@ type modeSelector struct {
 	signed http.RoundTripper // accepts only the proxy's certificate
 }
 
-// RoundTrip tries the mode that worked last. If that rejects the peer's
-// certificate, the network has changed and it tries the other mode.
+// RoundTrip tries the mode that worked last. If that mode rejects the peer's
+// certificate, the network has changed, so RoundTrip tries the other mode.
 func (s *modeSelector) RoundTrip(r *http.Request) (*http.Response, error) {
 	first, second := s.direct, s.signed
 	if s.client.InterceptingProxy() != nil {

@@ -228,7 +228,7 @@ func TestServerErrors(t *testing.T) {
 }
 
 // A compressing proxy is harmless as long as it flushes each event.
-func TestGzip(t *testing.T) {
+func TestListenReadsGzippedStream(t *testing.T) {
 	t.Parallel()
 	a := listen(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
@@ -251,26 +251,26 @@ func TestGzip(t *testing.T) {
 }
 
 func TestEndlessEventIsBounded(t *testing.T) {
-	before := allocated()
+	before := totalAllocatedBytes()
 	a := listen(t, func(w http.ResponseWriter, r *http.Request) {
 		chunk := strings.Repeat("x", 64<<10)
 		for i := 0; i < 1000 && r.Context().Err() == nil; i++ { // 64 MiB
 			stream(w, chunk)
 		}
 	})
-	if grown := allocated() - before; a.err == nil || grown > 8<<20 {
+	if grown := totalAllocatedBytes() - before; a.err == nil || grown > 8<<20 {
 		t.Errorf("allocated %d bytes, err = %v; want at most 8 MiB and an error", grown, a.err)
 	}
 }
 
-func allocated() uint64 {
+func totalAllocatedBytes() uint64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.TotalAlloc
 }
 
 // Listen returns when its context is done, at any stage of the request.
-func TestCancel(t *testing.T) {
+func TestListenReturnsOnCancel(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler http.HandlerFunc

@@ -12,7 +12,8 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// net/http retries a refused HTTP/2 stream without calling Transport.Proxy.
+// net/http retries a refused HTTP/2 stream without calling Transport.Proxy, the hook
+// that noResendTransport uses to block HTTP/1.1 retries. That retry must be blocked too.
 func TestRefusedHTTP2StreamIsNotResent(t *testing.T) {
 	var requests atomic.Int32
 	server := httptest.NewUnstartedServer(nil)

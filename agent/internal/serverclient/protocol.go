@@ -49,6 +49,6 @@ func (c *Client) newRoundTripper(
 	return &modeSelector{
 		client: c,
 		direct: peerRecorder{RoundTripper: rt, client: c},
-		signed: c.signedMode(viaProxy, certificate, pins),
+		signed: c.signedModeTransport(viaProxy, certificate, pins),
 	}, transports{transport, intercepted}
 }

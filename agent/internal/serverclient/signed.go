@@ -22,8 +22,8 @@ import (
 )
 
 // signingTransport signs requests and verifies responses. A response that the
-// server did not sign is an intermediary error. See PROTOCOL.md,
-// "Signed requests".
+// server did not sign is treated as an error from an intermediary, such as a proxy.
+// See PROTOCOL.md, "Signed requests".
 type signingTransport struct {
 	http.RoundTripper
 	client *Client
@@ -82,9 +82,10 @@ func (s signingTransport) signAndSend(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// chunkInterval spaces the chunk requests of all transfers in signed mode. The
-// server accepts 4096 signed requests per minute from a node, and some must remain
-// for heartbeats. With chunks of 896 KiB, this interval allows about 36 MB/s.
+// chunkInterval is the minimum time between chunk requests, across all transfers,
+// while requests are signed because a proxy intercepts TLS. The server accepts 4096
+// signed requests per minute from a node, and some must remain for heartbeats. With
+// chunks of 896 KiB, this interval allows about 36 MB/s.
 const chunkInterval = 25 * time.Millisecond
 
 // ThrottleChunk waits until the next request of a chunked transfer may start, or
@@ -230,7 +231,8 @@ func (s sealingTransport) seal(r *http.Request, doc api.TrustDocument, join []by
 	return err
 }
 
-// fetchTrust fetches the trust document and verifies it against the CA pin.
+// fetchTrust fetches the trust document, which lists the server's public keys, and
+// verifies it against the CA pin.
 // Error responses are unauthenticated, so they are not wrapped with %w: callers
 // must not act on their error codes.
 func (s sealingTransport) fetchTrust(ctx context.Context) (t seal.TrustStore, doc api.TrustDocument, err error) {

@@ -41,8 +41,8 @@ const envHeader = `# Environment of beckon-agent.service. "beckon-agent run --he
 # To apply a change, run "systemctl restart beckon-agent".
 `
 
-// Destinations for copies of the files that --proxy-ca and --proxy-credentials
-// name. See [Files.Retain].
+// Destinations for copies of the files passed to --proxy-ca and --proxy-credentials.
+// See [Files.Retain].
 const (
 	ProxyCAFile          = configDir + "/agent-proxy-ca.pem"
 	ProxyCredentialsFile = configDir + "/agent-proxy-credentials"
@@ -86,11 +86,13 @@ func (f Files) exists(path string) bool {
 	return err == nil
 }
 
-// PlanInstall returns the changes that install the binary at the path executable
-// and the unit, and set variables in the environment file. There are none if
-// everything is in place. If a package is installed, its binary and unit are
-// used, and the copies that would override them are removed. A link takes the
-// place of the binary, because sshd's AuthorizedKeysCommand may name its path.
+// PlanInstall returns the changes that install the unit and a copy of the binary
+// executable, and that set variables in the environment file. There are none if
+// everything is in place.
+//
+// If a distribution package is installed, its binary and unit are used instead, and
+// the local copies that would override them are removed. The local binary is replaced
+// with a symlink, because sshd's AuthorizedKeysCommand may refer to its path.
 func (f Files) PlanInstall(executable string, variables map[string]string) ([]Change, error) {
 	env, err := f.read(envFile)
 	if err != nil {
@@ -105,7 +107,7 @@ func (f Files) PlanInstall(executable string, variables map[string]string) ([]Ch
 		changes = append(changes, Change{localUnit + ".bak", current, 0o600})
 	}
 	if f.Packaged() {
-		changes = f.pending(append(changes, Change{Path: localUnit})...)
+		changes = f.withoutNoOps(append(changes, Change{Path: localUnit})...)
 		if info, err := os.Lstat(f.Root + localBinary); err == nil && info.Mode().IsRegular() {
 			changes = append(changes, Change{localBinary, []byte(packageBinary), fs.ModeSymlink})
 		}
@@ -115,7 +117,7 @@ func (f Files) PlanInstall(executable string, variables map[string]string) ([]Ch
 	if err != nil {
 		return nil, fmt.Errorf("read the agent binary: %w", err)
 	}
-	return f.pending(append(changes,
+	return f.withoutNoOps(append(changes,
 		Change{localBinary, binary, 0o755},
 		Change{localUnit, []byte(strings.ReplaceAll(unit, packageBinary, localBinary)), 0o644})...), nil
 }
@@ -125,21 +127,22 @@ func (f Files) PlanInstall(executable string, variables map[string]string) ([]Ch
 // is copied to destination, because the agent could not start without it, and a
 // temporary or home directory may be gone after a reboot.
 func (f Files) Retain(source, destination string) (string, []Change, error) {
-	if !filepath.IsAbs(source) || strings.HasPrefix(source, "/etc/") { // also "" and "system"
+	// The values "" and "system" are not absolute paths, so they are returned unchanged.
+	if !filepath.IsAbs(source) || strings.HasPrefix(source, "/etc/") {
 		return source, nil, nil
 	}
 	content, err := os.ReadFile(f.Root + source)
 	if err != nil {
 		return "", nil, err
 	}
-	return destination, f.pending(Change{destination, content, 0o600}), nil
+	return destination, f.withoutNoOps(Change{destination, content, 0o600}), nil
 }
 
 // PlanUninstall returns the changes that remove everything that was installed.
 // It leaves the files of a package alone. The binary comes last, so that an
 // interrupted removal can be repeated.
 func (f Files) PlanUninstall() []Change {
-	return f.pending(Change{Path: localUnit}, Change{Path: ProxyCAFile}, Change{Path: ProxyCredentialsFile},
+	return f.withoutNoOps(Change{Path: localUnit}, Change{Path: ProxyCAFile}, Change{Path: ProxyCredentialsFile},
 		Change{Path: envFile}, Change{Path: localBinary})
 }
 
@@ -147,8 +150,8 @@ func (f Files) PlanUninstall() []Change {
 // shares the directory.
 func (f Files) RemoveConfigDir() { _ = syscall.Rmdir(f.Root + configDir) }
 
-// pending returns the changes that would have an effect.
-func (f Files) pending(changes ...Change) []Change {
+// withoutNoOps returns the changes that would have an effect.
+func (f Files) withoutNoOps(changes ...Change) []Change {
 	return slices.DeleteFunc(changes, func(c Change) bool {
 		if c.Content == nil {
 			return !f.exists(c.Path)

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// newFiles returns a file system that contains a downloaded agent and files.
+// newFiles returns a Files rooted in a temporary directory that contains a fake agent
+// binary at /tmp/download and the given files (contents by path).
 func newFiles(t *testing.T, files map[string]string) Files {
 	t.Helper()
 	f := Files{Root: t.TempDir()}

@@ -44,7 +44,8 @@ func Stop(ctx context.Context) error {
 // Disable stops the agent and keeps it from starting at boot.
 func Disable(ctx context.Context) error {
 	_, err := systemctl(ctx, "disable", "--now", Name)
-	// A failed unit would remain listed. The command fails for any other unit.
+	// Clear the failed state, or systemd would keep listing the unit. Ignore the
+	// error that reset-failed returns if the unit has not failed.
 	_, _ = systemctl(ctx, "reset-failed", Name)
 	return err
 }
@@ -61,7 +62,7 @@ type State struct {
 	Running bool
 	// Restarting reports whether systemd is waiting to start it again.
 	Restarting bool
-	// Invocation identifies the current or last start.
+	// Invocation is systemd's InvocationID, which changes each time the service starts.
 	Invocation string
 }
 

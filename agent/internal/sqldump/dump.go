@@ -111,7 +111,8 @@ func (d *Dump) Summary() api.ImportSummary {
 	return s
 }
 
-// source counts and limits the decompressed bytes. Its errors are sticky.
+// source counts and limits the decompressed bytes. After an error, every Read
+// returns that error.
 type source struct {
 	r      io.Reader
 	n, max int64

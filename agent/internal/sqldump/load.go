@@ -23,7 +23,7 @@ const (
 
 // Load runs a plain SQL dump in an empty database, and stops at the first error.
 // The summary is valid even then, and the error names the line. A problem with the
-// dump is an [api.Invalid] error, and an error from the server wraps a
+// dump is an [api.Invalid] error, and an error from PostgreSQL wraps a
 // [pgconn.PgError].
 //
 // Load skips statements about owners, privileges, roles and databases, so that all
@@ -168,7 +168,7 @@ func (l *loader) copyIn(ctx context.Context, it item) error {
 }
 
 // explain sets l.line to where a statement failed, and rewords the error. It leaves
-// out the server's detail and context fields, which quote whole rows.
+// out PostgreSQL's detail and context fields, which quote whole rows.
 func (l *loader) explain(it item, err error) error {
 	l.line = it.line
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)

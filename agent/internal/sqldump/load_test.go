@@ -73,7 +73,7 @@ func load(t *testing.T, conn *pgconn.PgConn, file string) (api.ImportSummary, er
 	return Load(t.Context(), conn, d)
 }
 
-const shop = `
+const sourceDatabaseSQL = `
 CREATE EXTENSION citext;
 CREATE SCHEMA "Odd; schema";
 CREATE TABLE "Odd; schema".t (id serial PRIMARY KEY, owner citext, data bytea);
@@ -94,7 +94,7 @@ SELECT lo_from_bytea(4242, 'large');
 
 func TestLoadPGDumpOutput(t *testing.T) {
 	source := newDatabase(t)
-	mustExec(t, connect(t, source), shop)
+	mustExec(t, connect(t, source), sourceDatabaseSQL)
 	contents := func(address string) string {
 		dump := pgDump(t, address, "--no-owner", "--no-acl")
 		return regexp.MustCompile(`(?m)^\\(un)?restrict .*`).ReplaceAllString(dump, "")
@@ -132,7 +132,7 @@ func TestLoadPGDumpOutput(t *testing.T) {
 		end := 0
 		for line := range strings.Lines(dump[:strings.Index(dump, trailerComment)]) {
 			end += len(line)
-			if _, _, err := plan(strings.NewReader(dump[:end])); err == nil {
+			if _, _, err := scanAndFilter(strings.NewReader(dump[:end])); err == nil {
 				t.Fatalf("accepted a dump that ends with %q", line)
 			}
 		}

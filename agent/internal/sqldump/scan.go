@@ -28,10 +28,12 @@ type item struct {
 	text string
 	// Line on which the item starts, counting from 1.
 	line int
-	// The first tokens of a statement that are outside parentheses, in lowercase and
-	// separated by spaces. A string is reduced to ', a quoted identifier other than
-	// "public" to ", and a parenthesized list to (. The only other punctuation is
-	// the comma. No identifier or literal can thus pass for a keyword.
+	// A simplified form of the start of a statement: its tokens outside parentheses,
+	// in lowercase and separated by spaces. Each string literal is replaced by one
+	// single quote, each quoted identifier other than "public" by one double quote,
+	// and each parenthesized list by an opening parenthesis. Other punctuation is
+	// dropped, except for commas. Quoted text therefore cannot be mistaken for a
+	// keyword.
 	outline string
 }
 
@@ -48,7 +50,7 @@ type scanner struct {
 
 	// State of the current item.
 	text, outline  []byte
-	parens, blocks int
+	parens, blocks int // nesting depth of parentheses, and of BEGIN ATOMIC and CASE blocks
 }
 
 func newScanner(r *bufio.Reader) *scanner { return &scanner{r: r, line: 1} }
@@ -86,7 +88,8 @@ func (s *scanner) take() byte {
 	return 0
 }
 
-// next returns the next item, or [io.EOF]. With an error, only the line is valid.
+// next returns the next item, or [io.EOF]. If it returns an error, only the item's
+// line field is valid.
 func (s *scanner) next() (item, error) {
 	s.outline, s.parens, s.blocks = s.outline[:0], 0, 0
 	for {
@@ -262,8 +265,9 @@ func isWordByte(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '_' || c >= 0x80
 }
 
-// copyData returns the rows that follow the COPY FROM stdin statement that next
-// has just returned. They must be read to the end before next is called again.
+// copyData returns a reader for the rows that follow a COPY FROM stdin statement. Call
+// it right after [scanner.next] returns such a statement, and read all of the rows
+// before calling [scanner.next] again.
 func (s *scanner) copyData() (*copyReader, error) {
 	s.text = s.text[:0]
 	s.takeLine()

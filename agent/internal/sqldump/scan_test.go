@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// plan returns the statements and COPY data that Load would send to the server.
-// With an error, it returns the line of the item that caused it.
-func plan(r io.Reader) (sent []string, line int, err error) {
+// scanAndFilter returns the statements and COPY data that Load would send to the
+// PostgreSQL server. On error, line is the line number of the item that caused it.
+func scanAndFilter(r io.Reader) (sent []string, line int, err error) {
 	s := newScanner(bufio.NewReaderSize(r, 16))
 	var filter script
 	for {
@@ -71,7 +71,7 @@ var intactStatements = []string{
 
 func TestSplitStatements(t *testing.T) {
 	for _, separator := range []string{"", "\r\n", " ; /* ; */ -- ;\n"} {
-		got, _, err := plan(strings.NewReader(strings.Join(intactStatements, separator)))
+		got, _, err := scanAndFilter(strings.NewReader(strings.Join(intactStatements, separator)))
 		if err != nil || !slices.Equal(got, intactStatements) {
 			t.Errorf("separator %q: got %v and\n%s", separator, err, strings.Join(got, "\n---\n"))
 		}
@@ -96,7 +96,7 @@ func TestSkippedStatements(t *testing.T) {
 		`SET default_tablespace = fast;`,
 		"CREATE DATABASE shop;\n\\connect shop\nALTER DATABASE shop SET x TO 1;\n\\connect shop\n",
 	} {
-		if got, _, err := plan(strings.NewReader(sql)); err != nil || len(got) > 0 {
+		if got, _, err := scanAndFilter(strings.NewReader(sql)); err != nil || len(got) > 0 {
 			t.Errorf("%s: sent %q, error %v", sql, got, err)
 		}
 	}
@@ -111,7 +111,7 @@ func TestCopyData(t *testing.T) {
 		"a\r\n\r\n",
 	} {
 		for _, eol := range []string{"\n", "\r\n"} {
-			got, _, err := plan(strings.NewReader(copyIn + eol + rows + `\.` + eol + "END;"))
+			got, _, err := scanAndFilter(strings.NewReader(copyIn + eol + rows + `\.` + eol + "END;"))
 			if want := []string{copyIn, rows, "END;"}; err != nil || !slices.Equal(got, want) {
 				t.Errorf("got %q, %v; want %q", got, err, want)
 			}
@@ -141,7 +141,7 @@ func TestScriptErrors(t *testing.T) {
 		{headerComment + "\nSELECT 1;\n" + headerComment + "\n" + trailerComment, "another dump begins", 3},
 		{"--\n-- Postgre", "no SQL statements", 2},
 	} {
-		_, line, err := plan(strings.NewReader(tc.script))
+		_, line, err := scanAndFilter(strings.NewReader(tc.script))
 		checkInvalid(t, err, tc.want)
 		if line != tc.line {
 			t.Errorf("%q: line = %d, want %d", tc.script, line, tc.line)
@@ -164,7 +164,7 @@ func FuzzDump(f *testing.F) {
 	f.Add(gzipped(tarred("toc.dat", archiveHeader(14, 3, "15.4", "15.4"))))
 	f.Add(archiveHeader(16, 1, "17.2", "17.2"))
 	f.Fuzz(func(t *testing.T, file string) {
-		_, _, _ = plan(strings.NewReader(file))
+		_, _, _ = scanAndFilter(strings.NewReader(file))
 		d, err := Open(strings.NewReader(file), Limits{MaxBytes: 1 << 20, MajorVersion: 17})
 		if err != nil {
 			return

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// These patterns match the outline of a statement.
+// These patterns match item.outline, which holds the first tokens of a statement in
+// lowercase, without string literals or parenthesized lists.
 var (
 	// skipPattern matches statements about roles, privileges and the source cluster.
 	// They would fail for an unprivileged role, or reach beyond the database.
@@ -20,8 +21,9 @@ var (
 	}, "|") + `)( |$)`)
 	userMappingPattern = regexp.MustCompile(`^\w+ user mapping (for|if) `)
 	ownerPattern       = regexp.MustCompile(`^alter [^,]* owner to \S+$`)
-	// cleanPattern matches what pg_dump --clean writes to remove existing objects. It
-	// replaces a view with an empty one to break a dependency cycle.
+	// cleanPattern matches what pg_dump --clean writes to remove existing objects.
+	// That includes CREATE OR REPLACE VIEW, with which pg_dump replaces a view with an
+	// empty one to break a dependency cycle.
 	cleanPattern  = regexp.MustCompile(`^(drop |alter .* drop |create or replace view |select pg_catalog lo_unlink )`)
 	copyInPattern = regexp.MustCompile(`^copy .* from std(in|out)( |$)`) // PostgreSQL treats both as stdin
 )
@@ -41,7 +43,8 @@ const (
 	trailerComment = "-- PostgreSQL database dump complete"
 )
 
-// script decides which items of a dump to run. It does no I/O.
+// script decides which items (statements, comments and psql meta-commands) of an SQL
+// dump to run. It does no I/O.
 type script struct {
 	// Between pg_dump's header and trailer.
 	inDump bool
@@ -119,7 +122,8 @@ func (s *script) checkMetaCommand(text string) error {
 	return unsupportedMetaCommand(text)
 }
 
-// unsupportedMetaCommand omits the arguments, which may contain a password.
+// unsupportedMetaCommand returns the error for a rejected meta-command. The error omits
+// the command's arguments, which may contain a password.
 func unsupportedMetaCommand(text string) error {
 	return invalid("the psql meta-command %.20s is not supported; remove it from the dump",
 		strings.Fields(text)[0])

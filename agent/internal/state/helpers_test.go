@@ -65,8 +65,8 @@ func (f *fixture) must(err error) {
 	}
 }
 
-// names lists the files in the directory.
-func (f *fixture) names() (names []string) {
+// fileNames lists the files in the directory.
+func (f *fixture) fileNames() (names []string) {
 	f.t.Helper()
 	entries, err := os.ReadDir(f.dir)
 	f.must(err)
@@ -80,7 +80,7 @@ func (f *fixture) names() (names []string) {
 func (f *fixture) wantFiles(want ...string) {
 	f.t.Helper()
 	slices.Sort(want)
-	if got := f.names(); !slices.Equal(got, want) {
+	if got := f.fileNames(); !slices.Equal(got, want) {
 		f.t.Errorf("files = %v, want %v", got, want)
 	}
 }
@@ -100,7 +100,7 @@ type authority struct {
 	cert    *x509.Certificate
 	key     *ecdsa.PrivateKey
 	signer  seal.Signer
-	signing *x509.Certificate // certifies signer
+	signing *x509.Certificate // certificate of signer's public key
 }
 
 func newAuthority(t *testing.T) authority {
@@ -134,8 +134,8 @@ func newAuthority(t *testing.T) authority {
 	return a
 }
 
-// trust signs a trust document for node.
-func (a authority) trust(node string, doc api.TrustDocument) api.Envelope {
+// signTrustDocument signs a trust document for node.
+func (a authority) signTrustDocument(node string, doc api.TrustDocument) api.Envelope {
 	a.t.Helper()
 	data, err := json.Marshal(doc)
 	if err != nil {

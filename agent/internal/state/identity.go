@@ -152,7 +152,7 @@ func NewKey() (Key, error) {
 	return Key{PEM: string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})), private: private}, nil
 }
 
-// ParseKey is the inverse of [Key.PEM]. The result has no approval code.
+// ParseKey parses a key in the format of [Key.PEM]. The result has no approval code.
 func ParseKey(text string) (Key, error) {
 	private, err := parseKey(text)
 	return Key{PEM: text, private: private}, err

@@ -324,8 +324,8 @@ func TestJoinIsRetryableWhileRevocationRemains(t *testing.T) {
 	}
 }
 
-// A power failure that corrupts the marker must not reactivate a revoked node.
-func TestCorruptMarkerCountsAsRevoked(t *testing.T) {
+// A power failure that corrupts revoked.json must not reactivate a revoked node.
+func TestCorruptRevocationMarkerCountsAsRevoked(t *testing.T) {
 	a := newAuthority(t)
 	for name, corrupt := range corruptions {
 		f := open(t)

@@ -14,7 +14,8 @@ const (
 	meshKeyFile = "mesh-key.json"
 )
 
-// Peers is a verified [api.PeersDocument].
+// Peers is the node's WireGuard mesh configuration: the contents of an
+// [api.PeersDocument] whose signature has been verified.
 type Peers struct {
 	NodeID   string           `json:"node_id"`
 	Seq      int64            `json:"seq"` // 0 if there is no document
@@ -24,8 +25,9 @@ type Peers struct {
 	Peers    []api.MeshPeer   `json:"peers,omitempty"`
 }
 
-// Peers reads the stored document. The result is empty if there is none. It may be
-// from before the machine joined again as another node.
+// Peers reads the stored mesh configuration, or returns the zero value if there is
+// none. If the machine has joined again as a new node, the result may still belong
+// to the previous node.
 func (d *Dir) Peers() (p Peers, err error) {
 	if err = d.load(peersFile, &p); errors.Is(err, fs.ErrNotExist) {
 		return Peers{}, nil
@@ -39,8 +41,8 @@ func (d *Dir) Peers() (p Peers, err error) {
 	return p, nil
 }
 
-// SavePeers replaces the stored document. If that fails, for example on a full disk,
-// and p removes a peer's access, it makes the old document unreadable, so that a
+// SavePeers replaces the stored mesh configuration. If that fails, for example on a
+// full disk, and p removes a peer's access, it truncates the old file, so that a
 // restart cannot restore that access.
 func (d *Dir) SavePeers(p Peers) error {
 	err := d.write(peersFile, p)

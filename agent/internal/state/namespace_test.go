@@ -33,6 +33,9 @@ func TestLeaveAndRevocationDeleteAppKeysButNotTheNamespace(t *testing.T) {
 	}
 }
 
+// Reset deletes the content of mounted files, but keeps the data that apps wrote. It
+// also replaces the key of the configuration hashes, so that the next deploy recreates
+// the containers that mounted the deleted files.
 func TestDeletingMountedFilesKeepsDataAndReplacesTheHashKey(t *testing.T) {
 	d := &Dir{path: t.TempDir(), clock: time.Now, log: slog.Default()}
 	content, data := d.Path("mounts/shop/content/1"), d.Path("mounts/shop/data/1")

@@ -14,7 +14,8 @@ import (
 // ErrNotJoined is returned when the state directory contains no identity.
 var ErrNotJoined = errors.New("this machine has not joined; run the command that `beckon token create` prints")
 
-// Store persists the changes to a [Node]. [Dir] is the Store of a machine.
+// Store persists the changes to a [Node]. On a machine, it is a [Dir]. The
+// Kubernetes agent has its own implementation.
 type Store interface {
 	// SaveIdentity makes id the identity that the next process uses.
 	SaveIdentity(id *Identity) error
@@ -34,7 +35,7 @@ type Node struct {
 	approved chan struct{}
 
 	identity atomic.Pointer[Identity]
-	pruned   bool // no older identity generations remain in the store
+	pruned   bool // no older identities remain in the store
 
 	updateMu sync.Mutex // serializes UpdateCached
 	cached   atomic.Pointer[CachedState]
@@ -122,7 +123,7 @@ func (n *Node) UpdateRegistration(name string, approved bool) {
 }
 
 // ConfirmIdentity records that the server accepted the current identity, and
-// removes older generations.
+// removes the older identities from the store.
 func (n *Node) ConfirmIdentity() {
 	if n.pruned {
 		return

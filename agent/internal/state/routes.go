@@ -12,7 +12,7 @@ const routesFile = "routes.json"
 // Routes is a verified [api.RoutesDocument] with its certificates decrypted.
 type Routes struct {
 	NodeID       string              `json:"node_id"`
-	Seq          int64               `json:"seq"` // 0 if there is no document
+	Seq          int64               `json:"seq"` // 0 if no routes are stored
 	Cursor       int64               `json:"cursor"`
 	Settings     api.IngressSettings `json:"settings"`
 	Routes       []api.AppRoute      `json:"routes"`
@@ -20,8 +20,8 @@ type Routes struct {
 	Mesh         *api.MeshRoutes     `json:"mesh,omitempty"` // nil if the node is not in the mesh
 }
 
-// Routes reads the stored document. The result is empty if there is none. It may
-// be from before the machine joined again as another node.
+// Routes reads the stored routes. The result is empty if there are none. If the
+// machine has rejoined as a different node, they may belong to the previous node.
 func (d *Dir) Routes() (r Routes, err error) {
 	if err = d.load(routesFile, &r); errors.Is(err, fs.ErrNotExist) {
 		return Routes{}, nil
@@ -32,5 +32,5 @@ func (d *Dir) Routes() (r Routes, err error) {
 	return r, nil
 }
 
-// SaveRoutes replaces the stored document.
+// SaveRoutes replaces the stored routes.
 func (d *Dir) SaveRoutes(r Routes) error { return d.write(routesFile, r) }

@@ -74,8 +74,8 @@ func (d *Dir) RemoveTempFiles() error {
 func (d *Dir) Path(name string) string { return filepath.Join(d.path, name) }
 
 // Identity returns the newest valid identity, or nil if the node has not
-// joined. It quarantines corrupt generations and returns [ErrCorrupt] if no
-// valid one remains.
+// joined. It quarantines (renames) corrupt identity files and returns [ErrCorrupt]
+// if no valid one remains.
 func (d *Dir) Identity() (*Identity, error) {
 	if err := checkFormat(d.path); err != nil {
 		return nil, err
@@ -298,10 +298,10 @@ func (d *Dir) Reset() error {
 func (d *Dir) deleteAppSecrets() error {
 	names, err := fs.Glob(os.DirFS(d.path), MountsDir+"/*/content/*")
 	if len(names) > 0 {
-		// The new hash key makes a deploy after a rejoin replace the containers
-		// whose files are deleted here. Deleting the salt changes the names of the
-		// content directories, so that deploy cannot reuse a partly deleted
-		// directory.
+		// Replacing the hash key changes every configuration hash, so the first deploy
+		// after a rejoin replaces the containers whose files are deleted here. The names
+		// of the content directories are derived from the .salt file, so deleting it
+		// prevents that deploy from reusing a partly deleted directory.
 		err = d.replaceHashKey()
 		names = slices.Insert(names, 0, MountsDir+"/.salt")
 	}

@@ -149,8 +149,8 @@ func TestPruneIdentities(t *testing.T) {
 	for i, id := range ids {
 		f.must(f.SaveIdentity(id))
 		f.wantIdentity(id)
-		if len(f.names()) != i+1 {
-			t.Errorf("an older generation was removed too early: %v", f.names())
+		if len(f.fileNames()) != i+1 {
+			t.Errorf("an older generation was removed too early: %v", f.fileNames())
 		}
 	}
 	f.must(f.PruneIdentities())
@@ -161,7 +161,7 @@ func TestPruneIdentities(t *testing.T) {
 	f.wantFiles("identity-000003.json", "identity-000004.json")
 	f.wantIdentity(ids[0])
 	for _, name := range []string{"identity-1000000.json", "identity-999999.json"} {
-		f.must(os.Rename(f.Path(f.names()[0]), f.Path(name)))
+		f.must(os.Rename(f.Path(f.fileNames()[0]), f.Path(name)))
 	}
 	if id, err := f.Identity(); err != nil || id.Certificate != ids[2].Certificate {
 		t.Errorf("generation 1000000 was not treated as the newest (error: %v)", err)
@@ -238,7 +238,7 @@ func TestReadOnlyDoesNotQuarantine(t *testing.T) {
 			f.must(f.SaveIdentity(a.identity("node_1")))
 			f.must(os.WriteFile(f.Path(".tmp-1"), nil, 0o600))
 			f.must(corrupt(f.Path(identityFile2)))
-			before := fmt.Sprint(f.names())
+			before := fmt.Sprint(f.fileNames())
 			if id, err := f.readOnly().Identity(); err != nil || id == nil || id.Certificate != first.Certificate {
 				t.Errorf("Identity() = %+v, %v; want the older generation", id, err)
 			}
@@ -248,7 +248,7 @@ func TestReadOnlyDoesNotQuarantine(t *testing.T) {
 				t.Errorf("Identity() = %v, want ErrCorrupt naming the file", err)
 			}
 			before = strings.ReplaceAll(before, ".elsewhere", "")
-			after := strings.ReplaceAll(fmt.Sprint(f.names()), identityFile1+".elsewhere ", "")
+			after := strings.ReplaceAll(fmt.Sprint(f.fileNames()), identityFile1+".elsewhere ", "")
 			after = strings.ReplaceAll(after, ".elsewhere", "")
 			if after != before {
 				t.Errorf("files changed from %s to %s", before, after)

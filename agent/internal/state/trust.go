@@ -39,8 +39,8 @@ func (id *Identity) SetTrust(t seal.TrustStore, doc api.TrustDocument) {
 }
 
 // WithTrust verifies a trust document with id's current keys and returns a copy
-// of id that adopts it. The certificate's CA may no longer be trusted, so the
-// caller must follow up with [Identity.WithCertificate].
+// of id that adopts it. The CA that issued the node's certificate may no longer be
+// trusted, so the caller must follow up with [Identity.WithCertificate].
 func (id *Identity) WithTrust(e api.Envelope) (*Identity, error) {
 	t, err := id.TrustStore()
 	if err != nil {

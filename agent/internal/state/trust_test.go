@@ -28,7 +28,7 @@ func TestCARotation(t *testing.T) {
 	staged := api.TrustDocument{Generation: 2, CrossCertificates: []string{seal.EncodeCertificate(cross)}}
 	staged.CAs, staged.SigningCertificates = encode(next, old)
 
-	updated, err := id.WithTrust(old.trust("node_1", staged))
+	updated, err := id.WithTrust(old.signTrustDocument("node_1", staged))
 	if err != nil || !slices.Equal(updated.CAs, staged.CAs) || updated.TrustGeneration != 2 || len(id.CAs) != 1 {
 		t.Fatalf("WithTrust(staged) = %+v, %v", updated, err)
 	}
@@ -55,7 +55,7 @@ func TestCARotation(t *testing.T) {
 
 	finished := api.TrustDocument{Generation: 3}
 	finished.CAs, finished.SigningCertificates = encode(next)
-	last, err := renewed.WithTrust(next.trust("node_1", finished))
+	last, err := renewed.WithTrust(next.signTrustDocument("node_1", finished))
 	if err != nil || !slices.Equal(last.CAs, finished.CAs) {
 		t.Fatalf("WithTrust(finished) = %+v, %v", last, err)
 	}
@@ -67,9 +67,9 @@ func TestCARotation(t *testing.T) {
 		id *state.Identity
 		e  api.Envelope
 	}{
-		"generation 2 is older than the current generation 3": {last, next.trust("node_1", staged)},
-		"unknown signing key": {id, next.trust("node_1", finished)}, // the node missed the whole rotation
-		"does not verify":     {id, old.trust("node_2", staged)},
+		"generation 2 is older than the current generation 3": {last, next.signTrustDocument("node_1", staged)},
+		"unknown signing key": {id, next.signTrustDocument("node_1", finished)}, // the node missed the whole rotation
+		"does not verify":     {id, old.signTrustDocument("node_2", staged)},
 	} {
 		if got, err := c.id.WithTrust(c.e); err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("WithTrust() = %+v, %v; want an error containing %q", got, err, wantErr)

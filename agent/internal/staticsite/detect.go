@@ -39,10 +39,11 @@ type framework struct {
 	outputDirs       []string // shell patterns
 	// isStatic is set for frameworks that build a server unless configured otherwise.
 	isStatic func(project) bool
-	remedy   string // how to make isStatic true
+	remedy   string // advice to the user on configuring a static build
 }
 
-// frameworks lists each framework before the bundler that it is based on.
+// frameworks lists the recognized frameworks. The first match wins, so each framework
+// comes before the bundler, such as Vite, that it is based on.
 var frameworks = []framework{
 	{
 		name: "Next.js", dependency: "next", outputDirs: []string{"out"},

@@ -27,7 +27,7 @@ func TestBuildAndServe(t *testing.T) {
 			e := engine.New(t, kind)
 			e.ImportNodeJS(api.DefaultNodeJSImage)
 			e.ImportNginx(api.DefaultServerImage)
-			t.Run("single-page application", func(t *testing.T) { testApplication(site{t, e}) })
+			t.Run("single-page application", func(t *testing.T) { testSinglePageApp(site{t, e}) })
 			t.Run("plain HTML", func(t *testing.T) { testPlainHTML(site{t, e}) })
 			t.Run("failures", func(t *testing.T) { testFailures(site{t, e}) })
 		})
@@ -45,7 +45,7 @@ fs.writeFileSync("dist/env.txt",
 	[env.VITE_URL, env.MODE, env.EXTRA, fs.readFileSync("/run/secrets/token").length].join("|"));
 `
 
-func testApplication(s site) {
+func testSinglePageApp(s site) {
 	in := input(api.StaticSettings{BuildCmd: `EXTRA='"\' npm run build # \`})
 	in.PublicEnv = map[string]string{"VITE_URL": "public-value $HOME\n\"x\""}
 	in.Settings.Args = map[string]string{"MODE": "argument-value"}
@@ -76,7 +76,7 @@ func testApplication(s site) {
 	content := s.engine.Docker("export", "site")
 	metadata := s.engine.Docker("history", "--no-trunc", "site") + s.engine.Docker("inspect", "site")
 	if strings.Contains(content, "secret-value") || strings.Contains(metadata, "-value") {
-		s.t.Errorf("the image contains a secret, or its metadata a variable:\n%s", metadata)
+		s.t.Errorf("the image contains a secret, or its metadata contains a variable:\n%s", metadata)
 	}
 	s.engine.Docker("stop", "site")
 	if code := s.engine.Docker("inspect", "--type=container", "--format={{.State.ExitCode}}", "site"); code != "0" {

@@ -1,8 +1,11 @@
 #!/bin/sh
 # Copies the site from /app to /srv/beckon/www and completes the nginx
-# configuration. It runs in the server image, which may have only BusyBox.
+# configuration. It runs in the nginx image, which may have only BusyBox.
 #
-#   publish.sh auto|yes|no BUILT OUTPUT_DIR CANDIDATES
+#   publish.sh SPA BUILT OUTPUT_DIR CANDIDATES
+#
+# SPA (auto, yes or no) is whether the site is a single-page application. BUILT
+# (true or false) is whether an install or build command has run.
 #
 # If OUTPUT_DIR is empty, it is the first of the patterns in CANDIDATES that
 # matches a directory with an index.html.

@@ -42,12 +42,13 @@ type Recipe struct {
 	Files map[string][]byte
 	// Args holds all build arguments.
 	Args map[string]string
-	// Notes describe the decisions, for the build log.
+	// Notes are messages for the build log, such as the commands that were chosen.
 	Notes []string
 }
 
-// Generate returns the recipe for the site in src. It detects the settings that in
-// omits. It fails if package.json or a name in the input is invalid, or if src has
+// Generate returns the recipe for the site in src. Settings that the build input
+// omits are detected from the site's files. It fails if package.json is invalid, if a
+// variable name, secret ID or image reference in the input is invalid, or if src has
 // nothing to build or serve.
 func Generate(src fs.FS, in api.BuildInput) (Recipe, error) {
 	p, err := loadProject(src)
@@ -136,7 +137,7 @@ func (g *generator) writeBuildStage() {
 	g.linef("ENV PATH=/app/node_modules/.bin:$PATH COREPACK_ENABLE_DOWNLOAD_PROMPT=0 " +
 		"NPM_CONFIG_AUDIT=false NPM_CONFIG_FUND=false NPM_CONFIG_UPDATE_NOTIFIER=false")
 	g.recipe.Args = map[string]string{}
-	g.declare(g.in.Settings.Args)
+	g.declareArgs(g.in.Settings.Args)
 	g.run("Setup", g.manager.setup)
 
 	installCmd := g.settings.InstallCmd
@@ -152,7 +153,7 @@ func (g *generator) writeBuildStage() {
 		installCmd = ""
 	}
 	g.linef("COPY . .")
-	g.declare(g.in.PublicEnv)
+	g.declareArgs(g.in.PublicEnv)
 	g.run("Install", installCmd)
 	g.run("Build", g.buildCmd)
 	if len(g.recipe.Args) > 0 {
@@ -160,8 +161,9 @@ func (g *generator) writeBuildStage() {
 	}
 }
 
-// declare passes variables to the following commands, unless they are already set.
-func (g *generator) declare(variables map[string]string) {
+// declareArgs adds an ARG instruction and a build argument for each variable that has
+// not been declared yet.
+func (g *generator) declareArgs(variables map[string]string) {
 	for _, name := range sortedKeys(variables) {
 		if _, ok := g.recipe.Args[name]; !ok {
 			g.recipe.Args[name] = variables[name]
@@ -170,7 +172,8 @@ func (g *generator) declare(variables map[string]string) {
 	}
 }
 
-// run adds a shell command, unless it is empty.
+// run adds a RUN instruction for a shell command, unless the command is empty. step
+// names the command in the build log.
 func (g *generator) run(step, command string) {
 	if command == "" {
 		return
@@ -184,7 +187,7 @@ func (g *generator) run(step, command string) {
 }
 
 // writeServerStages writes a stage that selects the files to serve, and the final
-// stage, which receives only those.
+// nginx stage, which contains only the selected files.
 func (g *generator) writeServerStages(siteMount string, built bool) {
 	image := cmp.Or(g.settings.ServerImage, api.DefaultServerImage)
 	outputDir := g.settings.OutputDir
@@ -218,8 +221,9 @@ func (g *generator) outputCandidates() []string {
 	if g.buildCmd == "" {
 		return append([]string{".", "public"}, common...)
 	}
-	// After a build, "." is never a candidate, and "public" only without a
-	// framework: their index.html is usually a template among the source files.
+	// After a build, "." is never a candidate, and "public" is one only if no framework
+	// was detected. An index.html in those directories is usually a source template,
+	// not build output.
 	dirs := g.project.framework().outputDirs
 	if dirs == nil {
 		common = append(common, "public")

@@ -21,8 +21,8 @@ func (f files) fs() fstest.MapFS {
 	return src
 }
 
-// nodeProject returns a package.json with a build script and dependencies, and the
-// other files.
+// nodeProject returns the files of a Node.js project: a package.json with a build
+// script and the space-separated dependencies, plus the files in other.
 func nodeProject(dependencies string, other files) files {
 	var entries []string
 	for name := range strings.FieldsSeq(dependencies) {

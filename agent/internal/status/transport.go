@@ -7,8 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// TransportTracker holds the state of the nudge transport. It is safe for
-// concurrent use.
+// TransportTracker records which transport, such as a stream or long polling, notifies
+// the agent of new work. It is safe for concurrent use.
 type TransportTracker struct {
 	client *serverclient.Client
 
@@ -16,7 +16,7 @@ type TransportTracker struct {
 	transport api.TransportStatus
 }
 
-// NewTransportTracker returns a TransportTracker that takes the time from l.
+// NewTransportTracker returns a TransportTracker that uses the clock of client.
 func NewTransportTracker(client *serverclient.Client) *TransportTracker {
 	return &TransportTracker{client: client}
 }

@@ -40,7 +40,8 @@ func New(dir string, serverClient *serverclient.Client) *Client {
 	return c
 }
 
-// prune ignores errors, because leftover files only waste space.
+// prune deletes partial downloads that are too old to be resumed. It ignores errors,
+// because leftover files only waste space.
 func (c *Client) prune() {
 	entries, _ := os.ReadDir(c.dir)
 	for _, entry := range entries {
@@ -105,7 +106,7 @@ func (c *Client) Download(ctx context.Context, d api.Download, key string) (io.R
 	}
 	err = c.spool(ctx, d, f)
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
-		_ = os.Remove(f.Name()) // f remains readable; prune retries
+		_ = os.Remove(f.Name()) // f remains readable; if this fails, prune deletes the file later
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("download from the server: %w", err), f.Close())

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	maxSelfTest       = 30 * time.Second
-	maxSelfTestOutput = 64 << 10
+	maxSelfTestDuration = 30 * time.Second
+	maxSelfTestOutput   = 64 << 10
 )
 
 // checkPlatform returns an error unless path is an executable for the same CPU as the

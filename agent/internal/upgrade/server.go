@@ -13,7 +13,7 @@ type remoteServer struct {
 	client *serverclient.Client
 }
 
-// NewServer returns a [Server] that makes its requests over l.
+// NewServer returns a [Server] that sends its requests with client.
 func NewServer(client *serverclient.Client) Server {
 	return remoteServer{file.NewPublic(client), client}
 }

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// maxAttempts limits the consecutive attempts at a request that download nothing
-	// new. Attempts that end with the agent's exit count too.
+	// maxAttempts limits how many consecutive attempts at an upgrade may fail without
+	// downloading any new bytes. An attempt also counts if the agent exits during it.
 	maxAttempts = 5
 	// maxCommandWait is how long an upgrade waits for the node to be idle.
 	maxCommandWait = time.Hour
@@ -31,9 +31,9 @@ const (
 // errRetry marks a failure that is worth retrying.
 var errRetry = errors.New("the download did not finish")
 
-// upgrade makes one attempt at a request that has no outcome. It returns nil if the
-// request has now finished or was withdrawn, and otherwise [ErrSwitched] or an
-// error to retry.
+// upgrade makes one attempt at an unfinished upgrade request. It returns nil if the
+// request has now finished or the server canceled it, [ErrSwitched] if the agent must
+// exit so that the new version starts, or another error if the caller should retry.
 func (m *Manager) upgrade(ctx context.Context, desired api.DesiredVersion) error {
 	v := versions.Version{RequestID: desired.ID, Version: desired.Version}
 	if version, err := api.ParseVersion(desired.Version); err == nil {
@@ -79,7 +79,7 @@ func (m *Manager) whileRequested(ctx context.Context, id string) (_ context.Cont
 		defer close(done)
 		for polled := time.Now(); ctx.Err() == nil; retry.Sleep(ctx, pollInterval) {
 			if m.heartbeats().outdated && time.Since(polled) >= api.HeartbeatInterval {
-				_, polled = m.cfg.Documents.Refresh(ctx), time.Now() // on failure, the last document applies
+				_, polled = m.cfg.Documents.Refresh(ctx), time.Now() // on failure, keep the previous document
 			}
 			if !m.isRequested(id) {
 				cancel()
@@ -94,8 +94,8 @@ func (m *Manager) isRequested(id string) bool {
 	return desired != nil && desired.ID == id
 }
 
-// prepareAndSwitch downloads and checks a version, and selects it for a trial. Until
-// its last step, nothing affects the running agent.
+// prepareAndSwitch downloads and checks a version, and records it as the version that
+// the launcher starts next, on trial. Only that last step affects the running agent.
 func (m *Manager) prepareAndSwitch(ctx context.Context, v versions.Version, binaries []api.AgentBinary) error {
 	if err := m.checkAllowed(); err != nil {
 		return err
@@ -228,7 +228,7 @@ func (m *Manager) check(ctx context.Context, v versions.Version) ([]int, error) 
 	if err := checkPlatform(path); err != nil {
 		return nil, err
 	}
-	info, err := selfTest(ctx, path, min(maxSelfTest, m.cfg.Timeout))
+	info, err := selfTest(ctx, path, min(maxSelfTestDuration, m.cfg.Timeout))
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/fault"
 )
 
-// trial is the progress of this agent toward confirming its version.
+// trial tracks the trial period of a newly upgraded agent. Unless the agent confirms in
+// time that its version works, the launcher rolls back to the previous version.
 type trial struct {
 	*Manager
 	version versions.Version
@@ -44,8 +45,8 @@ func (m *Manager) runTrial(ctx context.Context, v versions.Version) {
 }
 
 // step confirms the version if the server has accepted heartbeats that span the trial
-// period and the agent has fetched its upgrade document, which shows that it could be
-// upgraded again.
+// period and the agent has fetched its upgrade document (the server's upgrade request
+// for this node). The fetch shows that this version could be upgraded again.
 func (t *trial) step(ctx context.Context) (confirmed bool, err error) {
 	c := t.heartbeats()
 	if !c.firstAccepted.IsZero() && !t.connected {
@@ -77,8 +78,8 @@ func (t *trial) fetchDocument(ctx context.Context) (fetched bool) {
 	return fetched
 }
 
-// recordError stores the error that is delaying the trial for the launcher, and
-// extends the trial if the cause is an overloaded server.
+// recordError saves the error that is delaying the trial in the upgrade record, where
+// the launcher can read it. It extends the trial if the cause is an overloaded server.
 func (t *trial) recordError(cause error) error {
 	if cause == nil || errors.Is(cause, context.Canceled) {
 		return nil

@@ -1,7 +1,8 @@
 // Package upgrade moves the agent to the version that the server requests. It
-// downloads and checks the binary, selects it and stops the agent, so that the
-// launcher starts the new version. That version then confirms itself here, or the
-// launcher rolls it back. See PROTOCOL.md, "Agent upgrades".
+// downloads and checks the binary, records it as the version to run and stops the
+// agent, so that the launcher (the agent's parent process) starts the new version.
+// That version runs on trial: it must stay connected to the server for a trial period,
+// or the launcher rolls it back. See PROTOCOL.md, "Agent upgrades".
 package upgrade
 
 import (
@@ -24,7 +25,8 @@ import (
 // version can start.
 var ErrSwitched = errors.New("switching to another agent version")
 
-// Documents supplies the verified upgrade document.
+// Documents supplies the verified upgrade document, in which the server names the
+// agent version that the node should run.
 type Documents interface {
 	// Document returns nil if this process has not fetched the document.
 	Document() *api.UpgradeDocument
@@ -32,7 +34,8 @@ type Documents interface {
 	Refresh(context.Context) error
 }
 
-// Server receives reports and serves binaries, whose IDs are their digests.
+// Server receives upgrade reports and serves agent binaries. The file ID of a binary
+// is its digest.
 type Server interface {
 	file.Source
 	Report(context.Context, api.UpgradeReport) error
@@ -46,7 +49,7 @@ type Commands interface {
 	Drain()
 }
 
-// TierSource supplies the node's tier, or nil if there is no limit.
+// TierSource supplies the node's tier (privilege level), or nil if there is no limit.
 type TierSource interface {
 	Tier() *int
 }
@@ -108,7 +111,7 @@ type failure struct {
 type connection struct {
 	firstAccepted, lastAccepted time.Time
 	err                         error // of the last heartbeat
-	outdated                    bool  // the server's last response was 426
+	outdated                    bool  // the server's last response was 426 Upgrade Required
 }
 
 // New returns a Manager.
@@ -200,7 +203,7 @@ func (m *Manager) step(ctx context.Context) (time.Duration, error) {
 	case r.Trial != nil: // the launcher has not been able to record its rollback yet
 		return min(api.HeartbeatInterval, m.cfg.Timeout), nil
 	case doc == nil:
-	case doc.Desired == nil && r.Attempt != nil: // withdrawn
+	case doc.Desired == nil && r.Attempt != nil: // the server withdrew the request
 		r.Attempt = nil
 		if err := m.dir.Save(r); err != nil {
 			return 0, err
@@ -217,11 +220,12 @@ func (m *Manager) step(ctx context.Context) (time.Duration, error) {
 	return delay, m.reportOutcomes(ctx, doc)
 }
 
-// errUnreadable marks an I/O error that does not fail a request.
+// errUnreadable wraps an I/O error from reading the upgrade record. Such an error is
+// retried and does not mark the upgrade request as failed.
 var errUnreadable = errors.New("cannot read the upgrade record")
 
-// load returns the record, including a failure that could not be saved earlier, or
-// [errUnreadable].
+// load reads the upgrade record from disk and adds any failure that could not be saved
+// earlier. It returns [errUnreadable] if the record cannot be read.
 func (m *Manager) load() (versions.Record, error) {
 	r, err := m.dir.Load(m.cfg.Log)
 	if err != nil {
@@ -259,8 +263,9 @@ func (m *Manager) prune(r versions.Record) {
 	}
 }
 
-// recentOutcomes is the number of outcomes that the launcher can record while no agent
-// reports: those of the trial, the active version and its fallback.
+// recentOutcomes is the number of upgrade outcomes that the launcher can record while
+// no agent is able to report them: one each for the version on trial, the active
+// version and the fallback version.
 const recentOutcomes = 3
 
 // reportOutcomes reports the most recent outcomes and that of the document's request.
@@ -305,7 +310,8 @@ func (m *Manager) newReport(id string, state api.UpgradeState, message string) a
 	return api.UpgradeReport{ID: id, State: state, RunningVersion: m.cfg.Version, Message: message}
 }
 
-// reportProgress reports a state that is not an outcome. It may be lost.
+// reportProgress reports an intermediate state of an upgrade. A failed report is not
+// retried.
 func (m *Manager) reportProgress(ctx context.Context, v versions.Version, state api.UpgradeState, message string) {
 	ctx, cancel := context.WithTimeout(ctx, min(10*time.Second, m.cfg.Timeout/10))
 	defer cancel()

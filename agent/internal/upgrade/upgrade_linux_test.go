@@ -52,8 +52,8 @@ type node struct {
 	down      atomic.Bool // reports and downloads fail
 	chunkSize int64       // if not zero, downloads are cut after this many bytes
 	binary    []byte
-	served    atomic.Pointer[api.UpgradeDocument]
-	fetched   atomic.Pointer[api.UpgradeDocument]
+	served    atomic.Pointer[api.UpgradeDocument] // on the server
+	fetched   atomic.Pointer[api.UpgradeDocument] // the agent's copy; updated by Refresh
 	downloads atomic.Int32
 
 	mu      sync.Mutex
@@ -104,7 +104,8 @@ func (n *node) Report(_ context.Context, r api.UpgradeReport) error {
 	return nil
 }
 
-// request publishes a request for version 1.1.0 and returns it for modification.
+// request asks the agent to upgrade to binary as version 1.1.0. The caller may modify
+// the returned request.
 func (n *node) request(binary []byte) *api.DesiredVersion {
 	n.binary = binary
 	doc := &api.UpgradeDocument{Cursor: 1, Desired: &api.DesiredVersion{
@@ -288,7 +289,8 @@ func TestWithdrawnRequestIsAbandoned(t *testing.T) {
 	})
 }
 
-// The agent is outdated, its download takes many attempts, and a command is running.
+// The agent switches to the new version even though the server rejects its heartbeats
+// as too old and the download takes many attempts. It first waits for a running command.
 func TestSwitch(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -316,6 +318,8 @@ func TestSwitch(t *testing.T) {
 	})
 }
 
+// A new version runs on trial until heartbeats succeed. The trial is extended while
+// the server is overloaded, but not after other errors.
 func TestTrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, t.TempDir())

@@ -5,8 +5,8 @@
 // Each app has a directory:
 //
 //	addresses/ID@ADDRESS  contains ADDRESS; exists as long as the instance does
-//	SERVICE:PORT/N        link to an address; the proxy uses them in rotation
-//	SERVICE:PORT/targets  what the links point to; written after them
+//	SERVICE:PORT/N        symlink to an address file; the proxy uses the links in rotation
+//	SERVICE:PORT/targets  lists the links' targets; written after the links
 package upstream
 
 import (

@@ -20,7 +20,8 @@ func set(t *testing.T, d Dir, b Backend, p Pool) {
 	}
 }
 
-// wantFiles counts the files of web by content. An unreadable file is empty.
+// wantFiles checks the address files of the backend web. want maps a file content to
+// the number of files that have it. An unreadable file counts as empty.
 func wantFiles(t *testing.T, d Dir, want map[string]int) {
 	t.Helper()
 	got := map[string]int{}

@@ -15,7 +15,8 @@ type BuildInfo struct {
 	Arch    string `json:"arch"`
 	// Protocol is the newest protocol version that the binary implements.
 	Protocol int `json:"protocol"`
-	// StateFormats lists the state formats that the binary can read.
+	// StateFormats lists the format versions of the agent's state directory that the
+	// binary can read.
 	StateFormats []int `json:"state_formats"`
 }
 

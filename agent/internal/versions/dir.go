@@ -46,10 +46,12 @@ func In(stateDir string) Dir { return Dir{filepath.Join(stateDir, "versions")} }
 // Binary returns the path of the binary with the given digest.
 func (d Dir) Binary(digest string) string { return filepath.Join(d.path, digest, binaryFile) }
 
-// errCorrupt marks a record that reading again cannot fix.
+// errCorrupt means that the record file is invalid, unlike an I/O error that may be
+// transient.
 var errCorrupt = errors.New("invalid record")
 
-// Read returns the record, which is empty if there is none. It changes nothing.
+// Read returns the machine's upgrade state, or an empty [Record] if none is stored.
+// Unlike [Dir.Load], it changes nothing.
 func (d Dir) Read() (Record, error) {
 	var r Record
 	path := filepath.Join(d.path, recordFile)

@@ -13,14 +13,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// maxOutcomes is the number of finished requests that a record retains.
+// maxOutcomes is the number of finished upgrade requests that a record retains.
 const maxOutcomes = 32
 
 // Record is the upgrade state of a machine. The zero value selects the installed
 // binary.
 type Record struct {
-	// InstalledVersion is the version of the installed binary at the last switch.
-	// A difference means that the machine's owner has replaced the binary.
+	// InstalledVersion is the version of the installed binary (the launcher) when it
+	// was last recorded. If the launcher's version now differs, the machine's owner
+	// has replaced the binary.
 	InstalledVersion string `json:"installed_version,omitempty"`
 	// Active is the confirmed version. Nil means the installed binary.
 	Active *Version `json:"active,omitempty"`
@@ -28,13 +29,13 @@ type Record struct {
 	Fallback *Version `json:"fallback,omitempty"`
 	// Trial, if not nil, runs instead of Active until it is confirmed or rolled back.
 	Trial *Trial `json:"trial,omitempty"`
-	// Attempt is the request whose binary is being downloaded and checked.
+	// Attempt is the upgrade request whose binary is being downloaded and checked.
 	Attempt *Attempt `json:"attempt,omitempty"`
 	// Outcomes lists finished requests, oldest first.
 	Outcomes []Outcome `json:"outcomes,omitempty"`
 }
 
-// Version is a downloaded binary and the request that asked for it.
+// Version is a downloaded binary and the upgrade request that asked for it.
 type Version struct {
 	RequestID string `json:"request_id"`
 	Version   string `json:"version"`
@@ -57,7 +58,7 @@ type Trial struct {
 	LastExit string `json:"last_exit,omitempty"`
 }
 
-// Attempt counts the attempts to prepare a request.
+// Attempt counts the attempts to download and check the binary of an upgrade request.
 type Attempt struct {
 	Version
 	// Count is the number of attempts begun since the download last made progress.
@@ -66,7 +67,7 @@ type Attempt struct {
 	DownloadedBytes int64 `json:"downloaded_bytes,omitempty"`
 }
 
-// Outcome is the state of a request.
+// Outcome is the state of an upgrade request.
 type Outcome struct {
 	RequestID string           `json:"request_id"`
 	Version   string           `json:"version"`

@@ -71,7 +71,7 @@ func TestReadRejectsPathAsDigest(t *testing.T) {
 	}
 }
 
-func TestRootRejectsPathsThatOthersCanWrite(t *testing.T) {
+func TestVerifyAsRootRejectsPathsThatOthersCanWrite(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("requires root")
 	}

@@ -23,16 +23,16 @@ import (
 // Restore handles the volume.restore command.
 //
 // It extracts the backup next to the volume while the app keeps running. It then
-// stops the services, takes the safety backup, and exchanges the two directories in
-// one system call. The volume therefore holds only old or only new data at all times,
-// and the app can safely start after a crash at any point.
+// stops the services, backs up the current data (the safety backup), and exchanges
+// the two directories in one system call. The volume therefore holds only old or only
+// new data at all times, and the app can safely start after a crash at any point.
 func (s *Service) Restore(
 	ctx context.Context, p api.VolumeRestorePayload, secrets api.CommandSecrets,
 ) (api.BackupResult, error) {
 	s.cleanup.Do(s.removeLeftovers)
 	r := restore{Service: s, volume: s.volume(p.App, p.Volume), payload: p, secrets: secrets}
 	err := r.run(ctx)
-	return r.result, dispatch.WithOutput(r.volume.explain("restore", err), r.result)
+	return r.result, dispatch.WithOutput(r.volume.wrapError("restore", err), r.result)
 }
 
 // restore is one attempt at a volume.restore command.
@@ -66,7 +66,9 @@ func (r *restore) run(ctx context.Context) (err error) {
 			return r.cfg.Apps.SetAwaitingRestore(v.app, v.key, false)
 		}
 		r.record.Created = r.record.Created || previous.Created && isEmptyDir(r.files.Path)
-		if id := r.payload.SafetyBackupID; id != "" && exists { // the app may have run since it was taken
+		if id := r.payload.SafetyBackupID; id != "" && exists {
+			// Delete the earlier attempt's safety backup, because the app may have
+			// written more data since then.
 			if err := r.cfg.Backups.Delete(id); err != nil {
 				return err
 			}
@@ -82,8 +84,9 @@ func (r *restore) run(ctx context.Context) (err error) {
 	return err
 }
 
-// staged returns the path of the new data before the swap, and the old data after it.
-func (r *restore) staged() string { return filepath.Join(r.files.StagingDir, "data") }
+// stagedPath returns the path in the staging directory that holds the new data before
+// the swap, and the old data after the swap.
+func (r *restore) stagedPath() string { return filepath.Join(r.files.StagingDir, "data") }
 
 // stage durably extracts the backup, first creating the volume if necessary.
 func (r *restore) stage(ctx context.Context, exists bool) error {
@@ -104,19 +107,19 @@ func (r *restore) stage(ctx context.Context, exists bool) error {
 	if err := errors.Join(disk.RemoveAll(r.files.StagingDir), os.Mkdir(r.files.StagingDir, 0o700)); err != nil {
 		return err
 	}
-	if err := volumetar.Extract(ctx, content, r.staged(), r.files.Owner); err != nil {
+	if err := volumetar.Extract(ctx, content, r.stagedPath(), r.files.Owner); err != nil {
 		return err
 	}
 	switch wantDir := isDir(r.files.Path); {
-	case wantDir && !isDir(r.staged()) && !(r.files.MayBeFile && isEmptyDir(r.files.Path)):
+	case wantDir && !isDir(r.stagedPath()) && !(r.files.MayBeFile && isEmptyDir(r.files.Path)):
 		return errors.New("the backup is of a single file, but the volume is a directory")
-	case !wantDir && isDir(r.staged()):
+	case !wantDir && isDir(r.stagedPath()):
 		return errors.New("the backup is of a directory, but the volume is a single file")
 	}
 	if err := disk.Sync(r.files.StagingDir); err != nil {
 		return err
 	}
-	r.record.Inode = inodeOf(r.staged())
+	r.record.Inode = inodeOf(r.stagedPath())
 	return r.saveRecord(r.volume.app, r.record)
 }
 
@@ -144,7 +147,7 @@ func (r *restore) swap(ctx context.Context) error {
 			return fmt.Errorf("nothing was replaced, because the safety backup failed: %w", err)
 		}
 	}
-	if err := disk.Exchange(r.staged(), r.files.Path); err != nil {
+	if err := disk.Exchange(r.stagedPath(), r.files.Path); err != nil {
 		return fmt.Errorf("nothing was replaced, because the file system cannot swap the data atomically: %w", err)
 	}
 	fault.CrashPoint("volume swapped")
@@ -200,7 +203,7 @@ type record struct {
 	Created    bool   `json:"created,omitempty"`
 	StagingDir string `json:"staging_dir,omitempty"`
 	// Inode number of the completely staged data. The swap has happened if and only
-	// if the volume's path has this inode, so it needs no separate record.
+	// if the volume's path has this inode, so the swap need not be recorded separately.
 	Inode uint64 `json:"inode,omitempty"`
 }
 

@@ -89,8 +89,8 @@ func (v volume) files(ctx context.Context) (workload.VolumeFiles, error) {
 	return v.store.VolumeFiles(ctx, v.app, v.key)
 }
 
-// explain adds the volume and a remedy to the error of a command.
-func (v volume) explain(verb string, err error) error {
+// wrapError adds the volume and a remedy to the error of a command.
+func (v volume) wrapError(verb string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -102,8 +102,9 @@ func (v volume) explain(verb string, err error) error {
 	return fmt.Errorf("%s volume %s of %s: %w", verb, v.key, v.app, err)
 }
 
-// Backup handles the volume.backup command. A service that does not become ready
-// again causes only a warning, because the backup is complete.
+// Backup handles the volume.backup command. If a service that was stopped for the
+// backup does not become ready again, that is only a warning, because the backup is
+// complete.
 func (s *Service) Backup(ctx context.Context, p api.VolumeBackupPayload) (res api.BackupResult, err error) {
 	if res.Backup = s.cfg.Backups.Get(p.BackupID); res.Backup != nil {
 		return res, nil // an earlier attempt got this far
@@ -111,7 +112,7 @@ func (s *Service) Backup(ctx context.Context, p api.VolumeBackupPayload) (res ap
 	v := s.volume(p.App, p.Volume)
 	files, err := v.files(ctx)
 	if err != nil {
-		return res, v.explain("back up", err)
+		return res, v.wrapError("back up", err)
 	}
 	archive := func() error { return s.archive(ctx, v, files.Path, p.BackupID, &res) }
 	if p.Live {
@@ -119,7 +120,7 @@ func (s *Service) Backup(ctx context.Context, p api.VolumeBackupPayload) (res ap
 	} else {
 		err = s.whileSuspended(ctx, v, &res, archive)
 	}
-	return res, v.explain("back up", err)
+	return res, v.wrapError("back up", err)
 }
 
 // archive stores a backup of the files at location and adds it to res.

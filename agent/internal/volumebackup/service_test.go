@@ -25,7 +25,7 @@ type fixture struct {
 	// Calls of Suspend and Resume, each with the content of ./data at that time.
 	calls                 []string
 	suspendErr, resumeErr error
-	awaiting              map[string]bool
+	awaiting              map[string]bool // by volume key: whether it awaits a restore
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -80,7 +80,7 @@ func (f *fixture) read(key string) string {
 	return string(content)
 }
 
-func (f *fixture) want(content, calls string) {
+func (f *fixture) wantContentAndCalls(content, calls string) {
 	f.t.Helper()
 	if got, gotCalls := f.read("./data"), strings.Join(f.calls, ", "); got != content || gotCalls != calls {
 		f.t.Errorf("content = %q after calls %q, want %q after %q", got, gotCalls, content, calls)
@@ -103,13 +103,13 @@ func (f *fixture) backupAndChange() *api.LocalBackup {
 	return res.Backup
 }
 
-func payload(key string, b *api.LocalBackup, safetyID string) api.VolumeRestorePayload {
+func restorePayload(key string, b *api.LocalBackup, safetyID string) api.VolumeRestorePayload {
 	source := api.BackupSource{BackupID: b.BackupID, SHA256: b.SHA256}
 	return api.VolumeRestorePayload{App: "shop", Volume: key, Source: source, SafetyBackupID: safetyID}
 }
 
 func (f *fixture) restore(commandID, key string, b *api.LocalBackup, safetyID string) (api.BackupResult, error) {
-	return f.Restore(dispatch.WithCommandID(f.t.Context(), commandID), payload(key, b, safetyID), api.CommandSecrets{})
+	return f.Restore(dispatch.WithCommandID(f.t.Context(), commandID), restorePayload(key, b, safetyID), api.CommandSecrets{})
 }
 
 func TestBackupSuspendsAndAlwaysResumes(t *testing.T) {
@@ -118,10 +118,10 @@ func TestBackupSuspendsAndAlwaysResumes(t *testing.T) {
 	for range 2 { // a repeated command does not stop the app again
 		res, err := f.backup("bk_1", false)
 		f.must(err)
-		_, err = f.Verify(t.Context(), payload("./data", res.Backup, ""), api.CommandSecrets{})
+		_, err = f.Verify(t.Context(), restorePayload("./data", res.Backup, ""), api.CommandSecrets{})
 		f.must(err)
 	}
-	f.want("first", "suspend first, resume first")
+	f.wantContentAndCalls("first", "suspend first, resume first")
 	if res, err := f.backup("bk_2", false); err != nil ||
 		!strings.Contains(strings.Join(res.Warnings, ""), "crashed") {
 		t.Errorf("Backup() = %+v, %v; want a warning", res, err)
@@ -130,7 +130,7 @@ func TestBackupSuspendsAndAlwaysResumes(t *testing.T) {
 	if res, err := f.backup("bk_3", false); !errors.Is(err, f.suspendErr) || res.Backup != nil {
 		t.Errorf("Backup() = %+v, %v", res, err)
 	}
-	f.want("first", "suspend first, resume first")
+	f.wantContentAndCalls("first", "suspend first, resume first")
 	_, err := f.Backup(t.Context(), api.VolumeBackupPayload{App: "shop", Volume: "./other", BackupID: "bk_4"})
 	if !errors.Is(err, api.NotFound) {
 		t.Errorf("backup of a missing volume: %v", err)
@@ -141,10 +141,10 @@ func TestRestoreAndUndo(t *testing.T) {
 	f := newFixture(t)
 	res, err := f.restore("cmd_1", "./data", f.backupAndChange(), "bk_safety")
 	f.must(err)
-	f.want("first", "suspend second, resume first")
+	f.wantContentAndCalls("first", "suspend second, resume first")
 	_, err = f.restore("cmd_2", "./data", res.Backup, "")
 	f.must(err)
-	f.want("second", "suspend first, resume second")
+	f.wantContentAndCalls("second", "suspend first, resume second")
 }
 
 func TestRepeatedRestoreRetainsNewWrites(t *testing.T) {
@@ -159,7 +159,7 @@ func TestRepeatedRestoreRetainsNewWrites(t *testing.T) {
 	if err != nil || again.Backup == nil || again.Backup.SHA256 != first.Backup.SHA256 {
 		t.Errorf("Restore() = %+v, %v; want the first safety backup", again, err)
 	}
-	f.want("third", "")
+	f.wantContentAndCalls("third", "")
 }
 
 func TestFailedRestoreChangesNothing(t *testing.T) {
@@ -169,7 +169,7 @@ func TestFailedRestoreChangesNothing(t *testing.T) {
 		!strings.Contains(err.Error(), "safety") {
 		t.Errorf("Restore() = %v, want the safety backup to fail", err)
 	}
-	f.want("second", "suspend second, resume second")
+	f.wantContentAndCalls("second", "suspend second, resume second")
 
 	file := filepath.Join(f.files("./data").Path, "file")
 	var res api.BackupResult
@@ -177,7 +177,7 @@ func TestFailedRestoreChangesNothing(t *testing.T) {
 	if _, err := f.restore("cmd_2", "./data", res.Backup, ""); err == nil {
 		t.Error("restored a file over a directory")
 	}
-	f.want("second", "")
+	f.wantContentAndCalls("second", "")
 	_, err := f.restore("cmd_3", "./acme.json", res.Backup, "")
 	if content, _ := os.ReadFile(f.files("./acme.json").Path); err != nil || string(content) != "second" {
 		t.Errorf("restore of a single file: %q, %v", content, err)

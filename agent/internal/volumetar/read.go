@@ -36,7 +36,8 @@ func Extract(ctx context.Context, src io.Reader, location string, owner *workloa
 // A visitor receives the entries of an archive.
 type visitor interface {
 	create(h *tar.Header, content io.Reader) error
-	// finish follows create, and for a directory, all the entries inside it.
+	// finish is called after create. For a directory, it is called after all the
+	// entries inside the directory have been finished.
 	finish(h *tar.Header) error
 }
 
@@ -183,7 +184,8 @@ func (x extractor) fill(f *os.File, h *tar.Header, content io.Reader) error {
 	return f.Truncate(h.Size) // the file may end with a hole
 }
 
-// finish sets the owner first, because that clears setuid bits and capabilities.
+// finish sets an entry's owner, extended attributes, mode and times. The owner is set
+// first, because changing it clears setuid bits and capabilities.
 func (x extractor) finish(h *tar.Header) error {
 	if h.Typeflag == tar.TypeLink {
 		return nil

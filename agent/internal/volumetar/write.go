@@ -48,7 +48,8 @@ func isPortableXattr(name string) bool {
 
 // Write archives the directory or regular file at location. It never reads anything
 // outside location, even if the files change meanwhile. It leaves out sockets and
-// devices. The warnings name up to 10 devices and files that changed.
+// devices. It returns up to 10 warnings, each about a device that was left out or a
+// file that changed while it was read.
 func Write(ctx context.Context, dst io.Writer, location string) (warnings []string, err error) {
 	if info, err := os.Lstat(location); err != nil {
 		return nil, err
@@ -72,7 +73,7 @@ type inode struct{ device, number uint64 }
 
 type writer struct {
 	tar      *tar.Writer
-	links    map[inode]string // entry names of the files that have several links
+	links    map[inode]string // first archive path of each file that has several hard links
 	buffer   []byte
 	warnings []string
 }
@@ -83,8 +84,9 @@ func (w *writer) warn(name, problem string) {
 	}
 }
 
-// add archives the entry base of dir under the given name. A running app can replace
-// the entry with a FIFO or device after its type has been checked.
+// add archives the file called base in dir, using name as its path in the archive. A
+// running app can replace the file with a FIFO or device after add has checked its
+// type, so addDir and addFile open it with functions that reject those types.
 func (w *writer) add(ctx context.Context, dir *os.Root, base, name string) error {
 	if len(name) > maxNameBytes {
 		return fmt.Errorf("path %.200q is longer than %d bytes", name, maxNameBytes)
@@ -112,7 +114,8 @@ func (w *writer) add(ctx context.Context, dir *os.Root, base, name string) error
 	return nil
 }
 
-// readError returns nil for a file that a running app has just deleted.
+// readError adds the file name to err. It returns nil if the file no longer exists,
+// because a running app may delete files, unless the file is the volume itself.
 func readError(name string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) && name != "." {
 		return nil

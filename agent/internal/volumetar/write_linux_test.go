@@ -8,8 +8,10 @@ import (
 	"testing"
 )
 
-// Opening a FIFO blocks, and opening a device such as a watchdog affects the host. A
-// socket stands in for both: opening it fails with ENXIO.
+// An app can replace a file with a FIFO or device after the writer has checked its
+// type. Opening a FIFO blocks, and opening a device such as a watchdog affects the
+// host. The test uses a socket in place of both, because an attempt to open it is
+// detectable: it fails with ENXIO.
 func TestWriteDoesNotOpenSpecialFilesAfterARace(t *testing.T) {
 	path := t.TempDir()
 	dir, err := os.OpenRoot(path)

@@ -89,7 +89,8 @@ func (d *Device) SetPeers(current Status, peers []Peer) error {
 	return nil
 }
 
-// Remove deletes the interface, if it exists, and stops its process.
+// Remove deletes the interface, if it exists, and stops the userspace WireGuard
+// process, if there is one.
 func (d *Device) Remove(ctx context.Context) error {
 	link, err := d.link()
 	if link != nil {

@@ -9,7 +9,8 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// kernelDriver configures the named interface of the kernel module.
+// kernelDriver configures an interface of the WireGuard kernel module. Its value is
+// the interface's name.
 type kernelDriver string
 
 func (k kernelDriver) status() (Status, error) {
@@ -42,9 +43,9 @@ func (k kernelDriver) status() (Status, error) {
 	return s, nil
 }
 
-// onlyAddress returns the address of a peer, given one of its count allowed IPs. If
-// the peer is allowed more than one address, the result is the zero value, so that
-// the next update replaces them.
+// onlyAddress returns a peer's address if its allowed IPs are exactly one address.
+// allowed is one entry of the allowed IPs, and count is the number of entries.
+// Otherwise it returns the zero value, so that the next update replaces the list.
 func onlyAddress(allowed netip.Prefix, count int) netip.Addr {
 	if count != 1 || !allowed.IsSingleIP() {
 		return netip.Addr{}

@@ -33,7 +33,7 @@ func Serve(args []string) error {
 		return fmt.Errorf("invalid user ID: %w", err)
 	}
 	// Listen before reading the configuration file. The agent saves each update to the
-	// file and then sends it to the socket, so this process cannot miss one.
+	// file and then sends it to the socket, so this process cannot miss an update.
 	_ = os.Remove(filepath.Join(dir, socketFile)) // left by a crash, if it exists
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(dir, socketFile)})
 	if err != nil {
@@ -69,8 +69,8 @@ func Serve(args []string) error {
 	}
 }
 
-// openDevice attaches to the TUN device, applies a UAPI setting and opens the UDP
-// sockets.
+// openDevice attaches to the TUN device, applies setting and opens the UDP sockets.
+// setting is one line of WireGuard's configuration protocol (UAPI).
 func openDevice(name, setting string) (*device.Device, error) {
 	link, err := net.InterfaceByName(name)
 	if err != nil {

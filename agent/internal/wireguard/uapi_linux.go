@@ -12,7 +12,7 @@ import (
 )
 
 // This file implements the client side of UAPI, the configuration protocol of
-// userspace implementations. See https://www.wireguard.com/xplatform/.
+// userspace WireGuard implementations. See https://www.wireguard.com/xplatform/.
 
 func formatSettings(cfg Config) string {
 	return fmt.Sprintf("listen_port=%d\nprivate_key=%x\n", cfg.ListenPort, cfg.PrivateKey[:])
@@ -36,8 +36,8 @@ func formatPeers(remove []Key, set []Peer) string {
 	return b.String()
 }
 
-// parseStatus parses the response to a get request. Its errors quote no values,
-// which include the private key.
+// parseStatus parses the response to a get request. Error messages never include
+// values from the response, because one of those values is the private key.
 func parseStatus(text string) (Status, error) {
 	s := Status{Driver: Userspace, Peers: map[Key]PeerStatus{}}
 	var peer PeerStatus

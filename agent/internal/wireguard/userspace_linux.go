@@ -20,8 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/durable"
 )
 
-// Files in the runtime directory. The process outlives upgrades of the agent, so
-// their names and formats must not change.
+// Files in the runtime directory. The WireGuard process keeps running while the agent
+// is upgraded, so their names and formats must not change.
 const (
 	socketFile = "wireguard.sock"
 	// configFile is loaded when the process starts. It is the body of a UAPI set
@@ -103,8 +103,8 @@ func (u *userspaceDriver) request(text string) (string, error) {
 	return body, nil
 }
 
-// configure replaces the process, because it cannot open sockets with the same
-// options once it has dropped its privileges.
+// configure applies cfg by starting a new WireGuard process. The running process has
+// dropped its privileges, so it cannot reopen its sockets with the same options.
 func (u *userspaceDriver) configure(ctx context.Context, cfg Config) error {
 	if err := u.stop(ctx); err != nil {
 		return err
@@ -127,7 +127,8 @@ func (u *userspaceDriver) configure(ctx context.Context, cfg Config) error {
 	}
 	spec := process.Spec{
 		Identity: identity, ID: strings.ToLower(rand.Text()),
-		// The supervisor's own binary remains available after an upgrade has deleted it.
+		// /proc/self/exe is the supervisor's own binary. This path works even after an
+		// upgrade has deleted the file.
 		Command:     []string{"/proc/self/exe", ServeCommand, u.name, u.runtimeDir, strconv.Itoa(owner.UID)},
 		StartAsRoot: true, Restart: process.Always, StopSignal: syscall.SIGKILL,
 	}

@@ -61,7 +61,7 @@ type Options struct {
 type Config struct {
 	PrivateKey Key
 	ListenPort int          // UDP; 0 accepts any port, including the current one
-	Address    netip.Prefix // the IPv4 address, with the length of the range to route
+	Address    netip.Prefix // the interface's IPv4 address, with the prefix length of the range to route
 	MTU        int          // in bytes
 }
 
@@ -89,7 +89,7 @@ type Status struct {
 	Peers      map[Key]PeerStatus
 }
 
-// A peerDiff turns one set of peers into another.
+// A peerDiff lists the changes that turn one set of peers into another.
 type peerDiff struct {
 	remove []Key
 	set    []Peer // new and changed peers; a zero Endpoint is left as it is

@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/memnet"
 )
 
-// Run calls test in a synctest bubble with a client that handler serves over an
-// in-memory network.
+// Run calls test in a synctest bubble and passes it a client whose requests go to
+// handler over an in-memory network.
 func Run(t *testing.T, handler http.HandlerFunc, test func(*testing.T, *serverclient.Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
