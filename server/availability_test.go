@@ -24,8 +24,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// runUntilStopped is like startServer for a server that exits during the test.
-func runUntilStopped(t *testing.T, cfg Config) (s *testServer, signal func(), exited func() error) {
+// startStoppableServer is like startServer for a server that exits during the test.
+// signal starts a graceful shutdown. exited waits for Run to return and returns its error.
+func startStoppableServer(t *testing.T, cfg Config) (s *testServer, signal func(), exited func() error) {
 	t.Helper()
 	cfg.Log = slog.New(slog.DiscardHandler)
 	server, err := New(t.Context(), cfg)
@@ -75,7 +76,7 @@ func TestDrainingServerFinishesRequests(t *testing.T) {
 	if err := os.WriteFile(cfg.SecretKeyFile, []byte(key+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a, signal, exited := runUntilStopped(t, cfg)
+	a, signal, exited := startStoppableServer(t, cfg)
 	cfg.DataDir, cfg.ShutdownDelay = t.TempDir(), 0
 	b := startServer(t, cfg)
 	b.awaitReadiness(http.StatusOK)
@@ -197,7 +198,7 @@ func TestServerExitsIfRestoredWhileDisconnected(t *testing.T) {
 	url := storetest.Postgres(t)
 	proxy := storetest.NewProxy(t, url)
 	cfg := Config{DataDir: t.TempDir(), Database: proxy.URL}
-	s, _, exited := runUntilStopped(t, cfg)
+	s, _, exited := startStoppableServer(t, cfg)
 	var archive bytes.Buffer
 	if _, err := Backup(t.Context(), cfg, &archive, ""); err != nil {
 		t.Fatal(err)

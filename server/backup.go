@@ -23,20 +23,20 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	if err != nil {
 		return m, err
 	}
-	bulk, err := cfg.openStorage()
+	fileStorage, err := cfg.openStorage()
 	if err == nil {
-		err = bulk.Verify(ctx, st) // otherwise the backup would lack all uploads
+		err = fileStorage.Verify(ctx, st) // otherwise the backup would lack all uploads
 	}
 	if err == nil {
-		m, err = backupSource(cfg, st, bulk).Write(ctx, w, passphrase)
+		m, err = backupSource(cfg, st, fileStorage).Write(ctx, w, passphrase)
 	}
 	return m, errors.Join(err, st.Close())
 }
 
-func backupSource(cfg Config, st *store.Store, bulk *storage.Storage) backup.Source {
+func backupSource(cfg Config, st *store.Store, fileStorage *storage.Storage) backup.Source {
 	return backup.Source{
-		Store: st, Blobs: bulk.Blobs, Registry: bulk.Registry, Dir: cfg.DataDir, SecretKeyPath: cfg.SecretKeyFile,
-		Version: cfg.Version, Clock: cfg.Clock,
+		Store: st, Blobs: fileStorage.Blobs, Registry: fileStorage.Registry, Dir: cfg.DataDir,
+		SecretKeyPath: cfg.SecretKeyFile, Version: cfg.Version, Clock: cfg.Clock,
 	}
 }
 
@@ -44,11 +44,11 @@ func backupSource(cfg Config, st *store.Store, bulk *storage.Storage) backup.Sou
 // with [Restore]. name is a file name or [api.LatestBackup]. It returns the file
 // name and the content, or [api.NotFound]. The data directory need not exist.
 func OpenStoredBackup(ctx context.Context, cfg Config, name string) (string, io.ReadCloser, error) {
-	bulk, err := cfg.openStorage()
+	fileStorage, err := cfg.openStorage()
 	if err != nil {
 		return "", nil, err
 	}
-	return backup.OpenStored(ctx, bulk.Backups, name)
+	return backup.OpenStored(ctx, fileStorage.Backups, name)
 }
 
 // RestoreOptions configures [Restore]. The zero value restores an unencrypted

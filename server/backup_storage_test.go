@@ -33,8 +33,9 @@ func openIdle(t *testing.T, cfg Config) *testServer {
 	return &testServer{Server: s, t: t}
 }
 
-// retainDump creates a copy that is waiting to be moved to backup storage.
-func (s *testServer) retainDump() string {
+// uploadBackupCopy simulates a node uploading an off-node copy of a database backup, and
+// returns the copy's ID. The next sweep moves the copy to backup storage.
+func (s *testServer) uploadBackupCopy() string {
 	s.t.Helper()
 	id := s.receiveDump(transfer.Copy)
 	s.update(func(tx *store.Tx) error { return s.svc.Transfers.Retain(tx, id, nil) })
@@ -48,7 +49,7 @@ func (s *testServer) sweepTransfers() {
 	}
 }
 
-func (s *testServer) storeBackup(id string) api.Backup {
+func (s *testServer) storeServerBackup(id string) api.Backup {
 	s.t.Helper()
 	b, err := s.svc.ServerBackups.Write(s.t.Context(), api.Backup{ID: id, CreatedAt: time.Now()}, passphrase)
 	if err != nil {
@@ -57,7 +58,7 @@ func (s *testServer) storeBackup(id string) api.Backup {
 	return b
 }
 
-func (s *testServer) wantDump(copyID string) {
+func (s *testServer) wantCopyIntact(copyID string) {
 	s.t.Helper()
 	var export api.Transfer
 	s.update(func(tx *store.Tx) (err error) {
@@ -75,21 +76,21 @@ func (s *testServer) wantDump(copyID string) {
 }
 
 // testRecovery backs up a server with the configuration from, restores the latest
-// backup with the configuration to, and checks that copies from before and after
-// that backup are usable.
+// backup with the configuration to, and checks that the off-node copies of database
+// backups that were uploaded before and after that server backup are usable.
 func testRecovery(t *testing.T, from, to Config) {
 	s := openIdle(t, from)
-	before := s.retainDump()
+	before := s.uploadBackupCopy()
 	s.sweepTransfers()
-	s.storeBackup("bkp_1")
-	during, export := s.retainDump(), s.receiveDump(transfer.Export)
-	s.storeBackup("bkp_2")
+	s.storeServerBackup("bkp_1")
+	during, export := s.uploadBackupCopy(), s.receiveDump(transfer.Export)
+	s.storeServerBackup("bkp_2")
 	if _, err := s.svc.Vault.Rekey(t.Context(), api.RekeySecretsRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	after := s.retainDump()
+	after := s.uploadBackupCopy()
 	s.sweepTransfers()
-	s.wantDump(before)
+	s.wantCopyIntact(before)
 	s.Close()
 
 	name, content, err := OpenStoredBackup(t.Context(), to, api.LatestBackup)
@@ -115,7 +116,7 @@ func testRecovery(t *testing.T, from, to Config) {
 		s.update(func(tx *store.Tx) error { return s.svc.Transfers.Adopt(tx, c) })
 	}
 	for _, id := range []string{before, during, after} {
-		s.wantDump(id)
+		s.wantCopyIntact(id)
 	}
 	backups, err := s.svc.ServerBackups.List(t.Context())
 	if err != nil || len(backups) != 2 {
@@ -171,8 +172,8 @@ func TestStoredServerBackups(t *testing.T) {
 	defer s.Close()
 	other := openIdle(t, Config{DataDir: t.TempDir(), BackupStorage: cfg.BackupStorage, Log: discardLog})
 	defer other.Close()
-	backups, b := s.svc.ServerBackups, s.storeBackup("bkp_1")
-	other.storeBackup("bkp_2")
+	backups, b := s.svc.ServerBackups, s.storeServerBackup("bkp_1")
+	other.storeServerBackup("bkp_2")
 
 	_, _, err = OpenStoredBackup(ctx, cfg, api.LatestBackup)
 	servertest.WantCode(t, "latest of two fleets", err, api.Invalid)
@@ -211,7 +212,7 @@ func TestCheckReportsMissingCopies(t *testing.T) {
 	t.Parallel()
 	s := openIdle(t, Config{DataDir: t.TempDir(), Log: discardLog})
 	defer s.Close()
-	id := s.retainDump()
+	id := s.uploadBackupCopy()
 	s.sweepTransfers()
 	if err := os.Truncate(filepath.Join(s.cfg.DataDir, "backups", "copies", id+".data"), 10); err != nil {
 		t.Fatal(err)

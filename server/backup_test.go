@@ -49,7 +49,7 @@ func TestBackupUnderLoad(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	acknowledged := map[string]bool{} // join tokens and uploaded files
+	acknowledged := map[string]bool{} // by join token or file ID: true if it exists, false if deleted
 	for writer := range 4 {
 		wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
@@ -214,8 +214,8 @@ func TestRestoreRejectsInvalidBackups(t *testing.T) {
 		data[at] ^= 1
 		return data
 	}
-	// Flip a plain backup's checksum, because a flip in its compressed data
-	// might not change the output.
+	// In the unencrypted backup, flip a bit of the gzip checksum, because flipping a
+	// bit of the compressed data might not change the decompressed output.
 	for name, tt := range map[string]struct {
 		data       []byte
 		passphrase string
@@ -364,8 +364,9 @@ func TestRestoreReplacesExistingData(t *testing.T) {
 	wantStarts(t, "restored", crashed.DataDir)
 }
 
-// On a new machine, Restore uses an audit export to list the changes to
-// reapply, and reports if that list may be incomplete.
+// On a new machine, Restore uses an exported audit log to list the changes that were
+// made after the backup and must be reapplied. It reports if that list may be
+// incomplete.
 func TestRestoreListsLostChanges(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()

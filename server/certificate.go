@@ -8,9 +8,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// operatorTLSConfig serves Config.TLSCertFile for the names that it covers.
-// Other names, and clients that pin the fleet CA, get the fleet's
-// certificate.
+// operatorTLSConfig returns the TLS configuration of the operator listener. It
+// serves the certificate in Config.TLSCertFile for the host names that this
+// certificate covers. For other host names, and for clients that pin the fleet CA,
+// it serves the server certificate issued by the fleet CA.
 func (s *Server) operatorTLSConfig() *tls.Config {
 	config := s.tlsConfig(tls.NoClientCert)
 	if s.certificate == nil {

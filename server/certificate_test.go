@@ -54,6 +54,9 @@ func checkCertificate(address fmt.Stringer, serverName, want string, alpn ...str
 	return nil
 }
 
+// The certificate in Config.TLSCertFile is served for the host names that it covers,
+// and is reloaded when the files change. Other names, the agents' host name and clients
+// that pin the fleet CA get the certificate issued by the fleet CA.
 func TestOperatorCertificate(t *testing.T) {
 	t.Parallel()
 	shared := listen(t)

@@ -35,9 +35,10 @@ const (
 )
 
 // CheckResult reports the state of one component: database, keys, secrets,
-// files, releases (only if there are any), backups (only if there are off-node
-// copies) or audit. If the storage does not belong to the database, one "storage"
-// result replaces files, releases and backups.
+// files, releases (only if there are any), backups (only if backups have been copied
+// from nodes to the server's backup storage) or audit. If the file storage cannot be
+// read or belongs to a different database, one "storage" result replaces files,
+// releases and backups.
 type CheckResult struct {
 	Component string      `json:"component"`
 	Status    CheckStatus `json:"status"`
@@ -126,7 +127,8 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult 
 	return CheckResult{"secrets", CheckOK, fmt.Sprintf("%d values decrypted", values)}
 }
 
-// checkStorage checks that the storage is the right one, and then its content.
+// checkStorage checks that the file storage belongs to this database, and then
+// verifies its content.
 func checkStorage(ctx context.Context, cfg Config, st *store.Store) []CheckResult {
 	bulk, err := cfg.openStorage()
 	if err == nil {
@@ -180,8 +182,9 @@ func checkReleases(ctx context.Context, blobs blob.Store, st *store.Store) []Che
 	return []CheckResult{result}
 }
 
-// checkBackupStorage checks that the off-node copies, if any, exist and have the
-// right size. It does not read them, because they can be very large.
+// checkBackupStorage checks that the backups that were copied from nodes to storage,
+// if any, exist and have the right size. It does not read them, because they can be
+// very large.
 func checkBackupStorage(ctx context.Context, storage blob.Bucket, st *store.Store) []CheckResult {
 	result := CheckResult{Component: "backups", Status: CheckWarning}
 	switch total, missing, err := transfer.CheckStorage(ctx, st, storage); {

@@ -20,7 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// Every planted value contains one of these markers.
+// These tests store ("plant") recognizable canary values in a server, and then check
+// that no response leaks them. Every planted value contains one of these markers.
 const (
 	writeOnlyMarker = "canary-write-only" // no token may read it
 	appValueMarker  = "canary-app-value"  // tokens that can deploy its app may read it
@@ -35,7 +36,7 @@ const (
 type canaryFleet struct {
 	*testServer
 	agent     *servertest.Agent
-	writeOnly []string
+	writeOnly []string // values that no response may contain
 	// params holds the values of path parameters, keyed by the preceding path segment.
 	params map[string][]string
 }
@@ -247,7 +248,7 @@ func TestResponsesRevealNoConfidentialValues(t *testing.T) {
 	for i, tt := range []struct {
 		token     string
 		forbidden []string // besides the write-only values
-		want      string   // shows that the test reads the planted data
+		want      string   // must appear in a response, to prove that the test reads the data
 	}{
 		{`"scope": "read"`, []string{appValueMarker}, "payroll-keys"},
 		{`"scope": "operate"`, []string{appValueMarker}, "payroll-keys"},

@@ -30,13 +30,14 @@ type Config struct {
 	DataDir string
 	// Database is a "postgres://" URL. The default is a SQLite file in DataDir.
 	Database string
-	// Storage holds uploads, agent releases, transfers and the built-in registry. It is
-	// a directory outside DataDir or s3://BUCKET/PREFIX. The default is DataDir. Servers
-	// that have the same Storage and secret key can share a PostgreSQL database.
+	// Storage holds uploads, agent releases, the built-in registry, and dumps and backups
+	// in transit to or from nodes. It is a directory outside DataDir or
+	// s3://BUCKET/PREFIX. The default is DataDir. Servers that have the same Storage and
+	// secret key can share a PostgreSQL database.
 	Storage string
 	// SecretKeyFile is the path of the key that encrypts the CA and the secrets in the
-	// database. The default is a file in DataDir. It is generated on first start,
-	// except with PostgreSQL and Storage.
+	// database. The default is a file in DataDir. The key is generated on first start,
+	// unless Database is PostgreSQL and Storage is set.
 	SecretKeyFile string
 	// BackupStorage holds off-node backup copies and scheduled backups of the
 	// server. It is a directory or s3://BUCKET/PREFIX. The default is a directory
@@ -49,8 +50,8 @@ type Config struct {
 	// MaxTransferSize limits each dump and backup copy that is sent to the server,
 	// in bytes. The default is 256 GiB.
 	MaxTransferSize int64
-	// AgentBinaryDirs are searched at startup for agent binaries, which become the
-	// bundled release. By default, no directory is searched.
+	// AgentBinaryDirs are searched at startup for agent binaries, which the server
+	// then offers to nodes as an agent release. By default, no directory is searched.
 	AgentBinaryDirs []string
 
 	// AgentURL is the URL at which nodes reach the agent API. The default is
@@ -93,8 +94,8 @@ type Config struct {
 	// cluster: oci://HOST/PATH[:VERSION], a URL or a path. {version} stands for
 	// Version. The default is the chart of the published release.
 	KubeAgentChart string
-	// KubeAgentImage is the image in that command. Without a tag or digest, the chart
-	// selects its own version. The default is the published image.
+	// KubeAgentImage is the agent image in the same Helm command. If it has no tag or
+	// digest, the chart selects its own version. The default is the published image.
 	KubeAgentImage string
 
 	// RetentionDays is how long finished commands, finished deployments and

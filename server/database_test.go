@@ -201,7 +201,7 @@ func TestHistoryIsPrunedSoonAfterStart(t *testing.T) {
 	})
 }
 
-func TestShutdownFlushesDespiteStalledClient(t *testing.T) {
+func TestShutdownStoresTokenLastUseDespiteStalledClient(t *testing.T) {
 	t.Parallel()
 	url := "sqlite:" + filepath.Join(t.TempDir(), backup.DatabaseFile)
 	synctest.Test(t, func(t *testing.T) {

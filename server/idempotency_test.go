@@ -113,7 +113,8 @@ func TestFailedApprovalReleasesIdempotencyKey(t *testing.T) {
 	}
 }
 
-// Secrets are not stored, so a retry gets a new secret for the same token ID.
+// The server does not store a join token's secret, so a retried request gets a new
+// secret for the same token ID.
 func TestReplayReissuesSecret(t *testing.T) {
 	t.Parallel()
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {

@@ -62,7 +62,8 @@ func TestInventoryOverHTTP(t *testing.T) {
 	}
 }
 
-// The restored scope may be wider than the one that an operator set after the backup.
+// After a server restore, inventory collection stops until the fleet is resumed,
+// because an operator may have narrowed a cluster's scope since the backup.
 func TestRestoreStopsCollectionUntilResumed(t *testing.T) {
 	t.Parallel()
 	original := startServer(t, Config{})

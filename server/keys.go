@@ -13,7 +13,7 @@ import (
 )
 
 // openKeys opens the vault and the CA. It generates keys only if both the database and
-// the data directory are new, because nodes would not trust a replacement.
+// the data directory are new, because existing nodes would not trust new keys.
 func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *pki.Authority, error) {
 	var empty, used bool
 	err := st.View(ctx, func(tx *store.Tx) (err error) {
@@ -54,8 +54,8 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 // handshakeRefreshTimeout limits how long a TLS handshake waits for the database.
 const handshakeRefreshTimeout = time.Second
 
-// fleetCertificate returns this server's certificate, after reloading the keys in
-// case another server has rotated the CA.
+// fleetCertificate returns the server certificate issued by the fleet CA. It first
+// reloads the keys, in case another server has rotated the CA.
 func (s *Server) fleetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	ctx, cancel := context.WithTimeout(hello.Context(), handshakeRefreshTimeout)
 	defer cancel()

@@ -44,7 +44,7 @@ func sharedConfigs(t *testing.T, url string) (a, b Config) {
 	return a, b
 }
 
-func TestSimultaneousFirstStart(t *testing.T) {
+func TestSimultaneousFirstStartCreatesKeysAndTokenOnce(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	a, b := sharedConfigs(t, storetest.Postgres(t))
@@ -164,8 +164,9 @@ func TestRepeatedRestoreRetainsRotatedCA(t *testing.T) {
 	}
 }
 
-// A restore on one server leaves the other with an outdated checkpoint, and both with a
-// newer CA and secret key than the backup has.
+// After a restore on one server, the other server's audit checkpoint is out of date, and
+// both servers have a newer CA and secret key than the backup. Both servers, and a new
+// one, must still start and have a valid audit log.
 func TestRestoreWithSeveralServers(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
@@ -217,7 +218,7 @@ func TestRestoreWithSeveralServers(t *testing.T) {
 			}
 		})
 	}
-	// Later truncation is still detected.
+	// Truncating the audit log after the restore is still detected.
 	execSQL(t, openUnchecked(t, url), `DELETE FROM audit WHERE seq = (SELECT MAX(seq) FROM audit)`)
 	results, err := Check(t.Context(), cfgB)
 	if err != nil {

@@ -36,8 +36,8 @@ func TestRequestsAcrossServers(t *testing.T) {
 }
 
 // checkRetryDuringWait queues one command with a request to server a, and retries it
-// on server b while a waits for the result. To b, that looks the same as a crash of
-// a.
+// on server b while server a waits for the result. Server b cannot distinguish that
+// from a crash of server a.
 func checkRetryDuringWait(a, b *testServer, path, body string) {
 	t := a.t
 	header := http.Header{"Authorization": {"Bearer " + a.token}, "Idempotency-Key": {"k"}, "Prefer": {"wait=60"}}

@@ -50,7 +50,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 // mutationChecker sends state-changing requests and checks that they are audited.
 type mutationChecker struct {
 	*testServer
-	covered map[string]bool // by method and route
+	covered map[string]bool // routes checked so far, as "METHOD PATH"
 }
 
 // requireResponseInCommit fails requests that commit an idempotency key without a
@@ -184,7 +184,8 @@ func (m *mutationChecker) checkBackupRoutes() {
 	m.wantNotStored(agent.Fleet, secret)
 }
 
-// wantNotStored checks that no record of a request contains secret.
+// wantNotStored checks that secret does not appear in the audit log, events, command
+// payloads or stored responses.
 func (m *mutationChecker) wantNotStored(f *servertest.Fleet, secret string) {
 	m.t.Helper()
 	for table, column := range map[string]string{
@@ -318,7 +319,7 @@ func (m *mutationChecker) checkAdminRoutes() {
 	m.checkRoute("POST", "/ca/finish", "", `{"force": true}`)
 }
 
-func TestDeployAuditNamesPrivileges(t *testing.T) {
+func TestDeployAuditEntryListsSecretsAndHostAccess(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	s.join("web")

@@ -19,8 +19,8 @@ import (
 )
 
 // databaseHash hashes the database contents, excluding locks, the audit log,
-// idempotency keys, log leases and token usage times.
-// A log lease is a time-limited request to send logs.
+// idempotency keys, log leases (time-limited requests for an agent to send logs) and
+// the times at which tokens were last used.
 func (s *testServer) databaseHash() string {
 	s.t.Helper()
 	sum := sha256.New()

@@ -18,8 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
-// flood takes the slots and the queue of client, so that its next request is shed
-// at once. The returned function ends the flood.
+// flood fills client's concurrency slots and its queue, so that its next request is
+// rejected at once as overloaded. The returned function ends the flood.
 func flood(t *testing.T, l *admission.Limiter, client string) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -51,7 +51,7 @@ func (r response) wantShed(t *testing.T, what string) {
 	}
 }
 
-func TestOverload(t *testing.T) {
+func TestOverloadShedsOnlyTheFloodingClient(t *testing.T) {
 	t.Parallel()
 	var clockOffset atomic.Int64
 	s := startServer(t, Config{

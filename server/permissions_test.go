@@ -15,7 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
 
-// readPermissions returns the section of each route in testdata/permissions.txt.
+// readPermissions parses testdata/permissions.txt. It returns a map from each route
+// ("METHOD PATTERN") to the name of its section, which states who may call the route.
 func readPermissions(t *testing.T) map[string]string {
 	text, err := os.ReadFile("testdata/permissions.txt")
 	if err != nil {
@@ -82,7 +83,8 @@ func (c routeCaller) check(t *testing.T, baseURL, route, section string) {
 	if allowed {
 		ok = status < 500 && !slices.Contains([]int{401, 403, 429}, status) && problem.Code != c.denial
 	}
-	// See TestAgentEndpointsAreLimitedByKind.
+	// The test nodes are machines, so the Kubernetes inventory routes may reject them.
+	// TestAgentEndpointsAreLimitedByKind covers those routes.
 	if !ok && (problem.Code != api.WrongNodeKind || !strings.HasPrefix(path, "/agent/v1/inventory/")) {
 		t.Errorf("%s as %s = %d %s, want allowed: %t", route, c.name, status, problem.Detail, allowed)
 	}

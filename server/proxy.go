@@ -104,7 +104,7 @@ func (s *Server) routeBySNI(agents, operators http.Handler) http.Handler {
 }
 
 // sharedTLSConfig requests a client certificate only for the agent host name,
-// because the request would make a browser prompt its user.
+// because a browser that is asked for a certificate prompts its user to choose one.
 func (s *Server) sharedTLSConfig() *tls.Config {
 	agents, operators := s.tlsConfig(tls.RequestClientCert), s.operatorTLSConfig()
 	operators.NextProtos = []string{"h2", "http/1.1"}

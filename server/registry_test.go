@@ -19,8 +19,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// storeConfig stores the only blob of an image and returns the image's manifest.
-func (s *testServer) storeConfig(repo string) (manifest string) {
+// putImageConfig stores the config blob of an image without layers, and returns the
+// image's manifest.
+func (s *testServer) putImageConfig(repo string) (manifest string) {
 	s.t.Helper()
 	const config = `{"os": "linux", "architecture": "amd64"}`
 	digest := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(config)))
@@ -33,7 +34,7 @@ func (s *testServer) storeConfig(repo string) (manifest string) {
 // pushImage pushes an image without layers as REPO:latest.
 func (s *testServer) pushImage(repo string) response {
 	s.t.Helper()
-	got := s.asAdmin("PUT", "/v2/"+repo+"/manifests/latest", s.storeConfig(repo))
+	got := s.asAdmin("PUT", "/v2/"+repo+"/manifests/latest", s.putImageConfig(repo))
 	if got.StatusCode != http.StatusCreated {
 		s.t.Fatalf("push %s: %s %s", repo, got.Status, got.body)
 	}
@@ -75,6 +76,8 @@ func TestGetBlobInSignedMode(t *testing.T) {
 	}
 }
 
+// By default, a backup omits images. They survive a restore on the same machine but are
+// missing on a new one. In both cases, the restore pauses garbage collection.
 func TestRestoreAndRegistry(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()

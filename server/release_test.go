@@ -25,7 +25,7 @@ func (s *testServer) addBinary(binary []byte) string {
 	return pathParam.ReplaceAllString(api.GetPublicFile.Path, res.Binary.SHA256)
 }
 
-func TestPublicFile(t *testing.T) {
+func TestOnlyAgentBinariesArePublic(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
 	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
@@ -78,7 +78,7 @@ func TestAnonymousDownloadsAreLimited(t *testing.T) {
 	}
 }
 
-func TestRestoreAndReleases(t *testing.T) {
+func TestRestoreReportsMissingAgentBinaries(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	bundleDir := t.TempDir()

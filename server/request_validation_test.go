@@ -83,7 +83,7 @@ func TestListCursors(t *testing.T) {
 		return page
 	}
 
-	cursors := map[string]string{} // by path
+	cursors := map[string]string{} // a valid cursor for each endpoint path
 	for _, path := range listPaths(t) {
 		want := get(path + "?limit=200").Items
 		page := get(path + "?limit=1")

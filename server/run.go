@@ -36,7 +36,8 @@ func (s *Server) Run(ctx context.Context, listeners Listeners) error {
 	defer s.Close()
 	failed := make(chan error, 4) // two listeners, Lock.Maintain and Membership.Run
 
-	// The database connections outlast all requests and jobs.
+	// These goroutines hold long-lived database connections. They stop only after all
+	// requests and jobs have finished.
 	var connections sync.WaitGroup
 	defer connections.Wait()
 	connectionsCtx, disconnect := context.WithCancel(context.WithoutCancel(ctx))
@@ -94,7 +95,8 @@ func (s *Server) flushBuffers() {
 	if err != nil {
 		s.cfg.Log.Warn("failed to flush buffered state at shutdown", "err", err)
 	}
-	// Send the remaining messages. If that fails, the other servers poll.
+	// Send the remaining bus messages to the other servers. If that fails, they find
+	// the changes by polling.
 	_ = s.store.Bus().Sync(ctx)
 }
 

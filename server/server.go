@@ -101,7 +101,8 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 	if err != nil {
 		return nil, err
 	}
-	// A start with the wrong storage must not create keys in an empty database.
+	// Check that the storage belongs to this database before openKeys, so that a
+	// misconfigured server does not create keys in an empty database.
 	if err := bulk.VerifyBeforeStart(ctx, st); err != nil {
 		return nil, errors.Join(err, st.Close())
 	}

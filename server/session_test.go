@@ -68,10 +68,10 @@ func TestEndingSessionClosesStreams(t *testing.T) {
 	}
 }
 
-func TestOIDCUsersAreAuditedAndIdempotent(t *testing.T) {
+func TestOIDCUsersAreAuditedAndHaveSeparateIdempotencyKeys(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
-	for _, name := range []string{"ann@corp.test", "bob@corp.test"} { // the same key for both
+	for _, name := range []string{"ann@corp.test", "bob@corp.test"} { // both send the same idempotency key
 		var credential string
 		err := s.store.Update(t.Context(), func(tx *store.Tx) (err error) {
 			credential, _, err = auth.CreateSession(tx, auth.SessionParams{

@@ -17,8 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// testStorageMove moves a server from its data directory to storage and back, using
-// backups. storageDir is where the objects of the storage are visible.
+// testStorageMove uses backup and restore to move a server's uploads from its data
+// directory to the external storage set in storage.Storage, and back. storageDir is
+// the local directory that holds the external storage's objects.
 func testStorageMove(t *testing.T, storage Config, storageDir string) {
 	local := Config{DataDir: t.TempDir(), Log: discardLog}
 	storage.DataDir, storage.Log = t.TempDir(), discardLog
@@ -61,7 +62,8 @@ func testStorageMove(t *testing.T, storage Config, storageDir string) {
 	upload(local, "third")
 	wantUploads(local.DataDir, 3)
 
-	// Transfers are staged in the storage, and it is the default backup storage.
+	// Also test recovery on a new data directory. The external storage holds the
+	// staging files of transfers, and is the default destination for backups.
 	replacement := storage
 	replacement.DataDir = t.TempDir()
 	testRecovery(t, storage, replacement)

@@ -21,7 +21,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 )
 
-// dump has one full chunk and a short one.
+// dump is a fake database dump that spans one full transfer chunk and a short one.
 var dump = strings.Repeat("row data;", api.TransferChunkBytes/9+100)
 
 func (s *testServer) update(fn func(*store.Tx) error) {
@@ -51,7 +51,7 @@ func encryptChunk(t *testing.T, u api.Upload, chunk string) string {
 	return string(ciphertext)
 }
 
-// receiveDump stores dump as if a node had uploaded it, and returns its ID.
+// receiveDump stores dump as if a node had uploaded it, and returns the transfer ID.
 func (s *testServer) receiveDump(purpose transfer.Purpose) string {
 	s.t.Helper()
 	u, ctx := s.expectUpload(purpose, "node_1"), auth.WithCaller(s.t.Context(), auth.Caller{Node: "node_1"})

@@ -15,8 +15,9 @@ func (m *mutationChecker) checkUpgradeRoute() {
 	m.checkRoute("POST", "/upgrades", "", `{"version": "8.0.0", "nodes": ["upgraded"]}`)
 }
 
-// An agent can be the canary even if its protocol is unsupported (426) and it is not
-// the node's active session.
+// An agent can fetch an upgrade request and report its progress even if the server
+// rejects its heartbeats, because its protocol version is unsupported (HTTP 426) or
+// a newer agent process has taken over the node's session.
 func TestUpgradeEndpointsAcceptAnyAgent(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})

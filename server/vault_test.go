@@ -32,7 +32,7 @@ func TestEncryptedDataSurvivesRekeyAndRestore(t *testing.T) {
 	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{"image": "shop:1", "secrets": ["db"], "node": "web"}`).
 		decode(t, 201, &api.DeployAppResponse{})
 	s.asAdmin("POST", "/api/v1/secrets/db", `{"values": {"A": "canary-new"}}`).decode(t, 200, &api.Secret{})
-	read := func(t *testing.T, s *Server) (got api.CommandSecrets) {
+	readSecrets := func(t *testing.T, s *Server) (got api.CommandSecrets) {
 		t.Helper()
 		spec := api.AppSpec{Services: map[string]api.Service{"web": {Image: "registry.test:5000/shop"}}}
 		err := s.store.Update(t.Context(), func(tx *store.Tx) error {
@@ -48,7 +48,7 @@ func TestEncryptedDataSurvivesRekeyAndRestore(t *testing.T) {
 		}
 		return got
 	}
-	want := read(t, s.Server)
+	want := readSecrets(t, s.Server)
 	s.asAdmin("POST", "/api/v1/secret-key", `{}`).decode(t, 200, &api.SecretKey{})
 	data := createBackup(t, s.cfg, "")
 	for name, content := range durabletest.Files(t, s.cfg.DataDir) {
@@ -70,7 +70,7 @@ func TestEncryptedDataSurvivesRekeyAndRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer restored.Close()
-		if got := read(t, restored); !reflect.DeepEqual(got, want) {
+		if got := readSecrets(t, restored); !reflect.DeepEqual(got, want) {
 			t.Errorf("secrets after the restore = %+v, want %+v", got, want)
 		}
 		again, err := restored.svc.Files.Put(t.Context(), strings.NewReader("canary-file"),

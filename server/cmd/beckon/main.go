@@ -10,7 +10,8 @@ import (
 )
 
 func main() {
-	// Some packages use the default logger, which must have the format of the server's.
+	// Some packages use the default logger, so give it the same format as the server's
+	// own logger.
 	slog.SetDefault(slog.New(slog.NewTextHandler(os.Stderr, nil)))
 	os.Exit(cmdline.Run(cli.NewApp(), os.Args, os.Stdout, os.Stderr))
 }

@@ -31,7 +31,7 @@ func newKey(t testing.TB, owner string) string {
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))) + " " + owner + "\n"
 }
 
-func grant(t testing.TB, f *servertest.Fleet, req api.CreateGrantRequest) api.Grant {
+func createGrant(t testing.TB, f *servertest.Fleet, req api.CreateGrantRequest) api.Grant {
 	t.Helper()
 	if req.Key == "" {
 		req.Key = newKey(t, "test-key")
@@ -46,8 +46,9 @@ func grant(t testing.TB, f *servertest.Fleet, req api.CreateGrantRequest) api.Gr
 	return g
 }
 
-// fetch returns the agent's verified access document and its sequence number.
-func fetch(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument, seq int64) {
+// fetchAccessDocument returns the node's verified access document, which lists the SSH
+// keys authorized on the node, and the document's sequence number.
+func fetchAccessDocument(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument, seq int64) {
 	t.Helper()
 	e, err := a.Access.Fetch(a.Context(t.Context()), api.DocumentRequest{After: after})
 	if err != nil {
@@ -64,7 +65,7 @@ func fetch(t testing.TB, a *servertest.Agent, after int64) (d api.AccessDocument
 
 func grantedUsers(t testing.TB, a *servertest.Agent) (names []string) {
 	t.Helper()
-	d, _ := fetch(t, a, 0)
+	d, _ := fetchAccessDocument(t, a, 0)
 	for _, k := range d.Keys {
 		names = append(names, k.User)
 	}
@@ -72,7 +73,9 @@ func grantedUsers(t testing.TB, a *servertest.Agent) (names []string) {
 	return names
 }
 
-func cursor(t testing.TB, a *servertest.Agent) int64 {
+// accessCursor sends a heartbeat and returns the cursor in the response that changes
+// whenever the node's SSH grants do.
+func accessCursor(t testing.TB, a *servertest.Agent) int64 {
 	t.Helper()
 	c := a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Access
 	if c == nil {
@@ -87,21 +90,21 @@ func TestGrantLifecycle(t *testing.T) {
 		web := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "web", Labels: api.Labels{"role": "web"}},
 			api.JoinRequest{})
 		db := f.Join(t, "db")
-		before := cursor(t, db)
-		byName := grant(t, f, api.CreateGrantRequest{
+		before := accessCursor(t, db)
+		byName := createGrant(t, f, api.CreateGrantRequest{
 			User: "named", NodeSelector: api.NodeSelector{Nodes: []string{"db", db.ID}},
 		})
-		byLabel := grant(t, f, api.CreateGrantRequest{
+		byLabel := createGrant(t, f, api.CreateGrantRequest{
 			User: "labeled", NodeSelector: api.NodeSelector{Labels: api.Labels{"role": "web"}},
 		})
-		allNodes := grant(t, f, api.CreateGrantRequest{
+		allNodes := createGrant(t, f, api.CreateGrantRequest{
 			User:         "all",
 			Key:          newKey(t, "alice@laptop"),
 			Options:      []string{"no-pty", "command=/usr/bin/backup --all"},
 			ExpiresInS:   60,
 			NodeSelector: api.NodeSelector{AllNodes: true},
 		})
-		if after := cursor(t, db); after == before {
+		if after := accessCursor(t, db); after == before {
 			t.Error("access cursor did not change")
 		}
 		for _, want := range []struct {
@@ -131,12 +134,12 @@ func TestGrantLifecycle(t *testing.T) {
 		if got := grantedUsers(t, db); !slices.Equal(got, []string{"named"}) {
 			t.Errorf("users on db after expiry = %v, want [named]", got)
 		}
-		dbCursor, webCursor := cursor(t, db), cursor(t, web)
+		dbCursor, webCursor := accessCursor(t, db), accessCursor(t, web)
 		revoked, err := f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: "named"})
 		if err != nil || len(revoked.Revoked) != 1 || revoked.Revoked[0].State != api.GrantRevoked {
 			t.Errorf("Revoke() = %+v, %v; want one revoked grant", revoked, err)
 		}
-		if got := grantedUsers(t, db); len(got) > 0 || cursor(t, db) == dbCursor || cursor(t, web) != webCursor {
+		if got := grantedUsers(t, db); len(got) > 0 || accessCursor(t, db) == dbCursor || accessCursor(t, web) != webCursor {
 			t.Errorf("users on db after Revoke = %v, want none and only db's cursor changed", got)
 		}
 		_, err = f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID})
@@ -161,18 +164,18 @@ func TestGrantLifecycle(t *testing.T) {
 func TestSeqAndCursorAreMonotonic(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web := f.Join(t, "web")
-		d, first := fetch(t, web, 0)
+		d, first := fetchAccessDocument(t, web, 0)
 		if first != f.Clock.Now().UnixMilli() || !d.ValidUntil.Equal(f.Clock.Now().Add(api.AccessDocumentTTL)) {
 			t.Errorf("seq = %d, valid until %v; want both derived from the current time", first, d.ValidUntil)
 		}
 		f.Clock.Advance(-24 * time.Hour)
-		if _, next := fetch(t, web, first); next <= first {
+		if _, next := fetchAccessDocument(t, web, first); next <= first {
 			t.Errorf("seq after setting the clock back = %d, want more than %d", next, first)
 		}
-		grant(t, f, api.CreateGrantRequest{User: "a", NodeSelector: api.NodeSelector{AllNodes: true}})
-		before := cursor(t, web)
-		grant(t, f, api.CreateGrantRequest{User: "b", NodeSelector: api.NodeSelector{AllNodes: true}})
-		if after := cursor(t, web); after <= before {
+		createGrant(t, f, api.CreateGrantRequest{User: "a", NodeSelector: api.NodeSelector{AllNodes: true}})
+		before := accessCursor(t, web)
+		createGrant(t, f, api.CreateGrantRequest{User: "b", NodeSelector: api.NodeSelector{AllNodes: true}})
+		if after := accessCursor(t, web); after <= before {
 			t.Errorf("cursor = %d, want more than %d", after, before)
 		}
 	})
@@ -270,13 +273,13 @@ func TestTooManyGrants(t *testing.T) {
 		SELECT 'grant_' || i, 'u', 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA',
 			'', '', '[]', '["' || $2 || '"]', '{}', FALSE, 1, $1 FROM n`,
 		f.Clock.Now().Add(time.Hour).UnixMilli(), other.ID)
-	grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
+	createGrant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
 	req := api.CreateGrantRequest{User: "deploy", Key: newKey(t, ""), NodeSelector: api.NodeSelector{AllNodes: true}}
 	if _, err := f.Access.Create(t.Context(), req); !errors.Is(err, api.TooLarge) {
 		t.Errorf("Create() = %v, want %s", err, api.TooLarge)
 	}
 	req.NodeSelector = api.NodeSelector{Labels: api.Labels{"site": "a"}}
-	grant(t, f, req)
+	createGrant(t, f, req)
 	_, err := f.Enroll.UpdateNode(servertest.Admin(t), api.UpdateNodeRequest{Node: "other", SetLabels: req.Labels})
 	servertest.WantCode(t, "label that selects another grant", err, api.TooLarge)
 	e, err := other.Access.Fetch(other.Context(t.Context()), api.DocumentRequest{})
@@ -288,12 +291,12 @@ func TestTooManyGrants(t *testing.T) {
 	}
 }
 
-// Uses are deduplicated and accepted only from nodes that have the grant. Their
-// events are rate-limited.
+// Reported uses of a grant (SSH logins) are deduplicated, and accepted only from nodes
+// that the grant selects. The resulting access_used events are rate-limited.
 func TestRecordUses(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web, db := f.Join(t, "web"), f.Join(t, "db")
-		g := grant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
+		g := createGrant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
 		report := func(a *servertest.Agent, uses ...api.AccessLogEntry) {
 			t.Helper()
 			req := api.AccessLogRequest{Uses: uses}
@@ -355,13 +358,13 @@ func TestRelabelingChangesGrants(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, site := f.Join(t, "web"), api.Labels{"site": "a"}
 		for name, selector := range map[string]api.NodeSelector{"a": {Labels: site}, "b": {Nodes: []string{"web"}}} {
-			grant(t, f, api.CreateGrantRequest{User: name, NodeSelector: selector})
+			createGrant(t, f, api.CreateGrantRequest{User: name, NodeSelector: selector})
 		}
 		check := func(req api.UpdateNodeRequest, want int) {
 			t.Helper()
-			before := cursor(t, a)
+			before := accessCursor(t, a)
 			f.UpdateNode(t, req)
-			if got := grantedUsers(t, a); len(got) != want || cursor(t, a) == before {
+			if got := grantedUsers(t, a); len(got) != want || accessCursor(t, a) == before {
 				t.Errorf("after %+v: node has %v, want %d grants and a new cursor", req, got, want)
 			}
 		}

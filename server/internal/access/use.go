@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A use is a login attempt with a granted key. Uses and expired grants are kept for
-// the retention period, with at most maxUses uses per node.
+// A use is an SSH login attempt with the public key of a grant. Uses and expired
+// grants are kept for the retention period, with at most maxUses uses per node.
 const (
 	retention = 30 * 24 * time.Hour
 	maxUses   = 1000
@@ -26,7 +26,7 @@ const (
 const eventCooldown = time.Hour
 
 // RecordUses handles [api.PostAccessLog]. It ignores duplicate entries and
-// those for grants that do not select the calling node.
+// entries for grants whose node selector does not match the calling node.
 func (s *Service) RecordUses(ctx context.Context, req api.AccessLogRequest) (res api.AccessLogResponse, err error) {
 	nodeID := auth.CallerFrom(ctx).Node
 	return res, s.store.Update(ctx, func(tx *store.Tx) error {

@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// Slots is how many requests may run at once. It is enough to fill a group
-	// commit; more would only make the writes of other classes wait longer.
+	// Slots is how many requests may run at once. It is enough to fill one
+	// group commit of the database. More would only delay the writes of the other
+	// classes of requests (see [Limiters]).
 	Slots = 64
 	// ClientSlots is how many requests of one client may run at once. It is below
 	// the size of the database's read pool, so that one client cannot occupy it.
@@ -41,7 +42,7 @@ type Limiter struct {
 	mu      sync.Mutex
 	inUse   int
 	running map[string]int    // slots in use, by client
-	queues  map[string]*queue // by client; never empty
+	queues  map[string]*queue // by client; a queue is deleted when it becomes empty
 	turns   list.List         // of *queue, in the order in which they are served
 	stats   Stats
 	rates   rateLimits

@@ -16,8 +16,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// hold acquires a slot, which must be available at once.
-func hold(t *testing.T, l *Limiter, client string) context.Context {
+// mustAcquire acquires a slot, which must be available at once.
+func mustAcquire(t *testing.T, l *Limiter, client string) context.Context {
 	t.Helper()
 	start := time.Now()
 	ctx, err := l.Acquire(t.Context(), client)
@@ -30,7 +30,7 @@ func hold(t *testing.T, l *Limiter, client string) context.Context {
 // saturate acquires every slot, each for a different client.
 func saturate(t *testing.T, l *Limiter) (held []context.Context) {
 	for i := range Slots {
-		held = append(held, hold(t, l, fmt.Sprint("holder-", i)))
+		held = append(held, mustAcquire(t, l, fmt.Sprint("holder-", i)))
 	}
 	return held
 }
@@ -94,7 +94,7 @@ func TestFloodDoesNotDelayOtherClients(t *testing.T) {
 		if got, want := l.Stats(), (Stats{MaxQueued, excess, "flood"}); got != want {
 			t.Errorf("Stats() = %+v, want %+v", got, want)
 		}
-		Release(hold(t, &l, "other"))
+		Release(mustAcquire(t, &l, "other"))
 		time.Sleep(MaxWait)
 		if got := l.Stats().Shed; got != excess {
 			t.Errorf("shed %d requests, want only the %d that did not fit in the queue", got, excess)
@@ -103,6 +103,8 @@ func TestFloodDoesNotDelayOtherClients(t *testing.T) {
 	})
 }
 
+// A client that exceeds busyRate must wait in the queue even if its requests finish
+// without blocking, so that other goroutines get CPU time.
 func TestFloodThatNeverBlocksDoesNotDelayOtherGoroutines(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
@@ -161,10 +163,10 @@ func TestThrottle(t *testing.T) {
 	})
 }
 
-func TestPause(t *testing.T) {
+func TestPauseReleasesSlotUntilResumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Limiter
-		ctx := hold(t, &l, "a")
+		ctx := mustAcquire(t, &l, "a")
 		resume := Pause(ctx)
 		others := saturate(t, &l)
 		time.AfterFunc(2*MaxWait, func() { Release(others[0]) })
@@ -212,7 +214,7 @@ func TestClientsTakeTurns(t *testing.T) {
 	})
 }
 
-func TestMonitorLogsStartAndEnd(t *testing.T) {
+func TestMonitorLogsWhenSheddingStartsAndStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var limiters Limiters
 		var out strings.Builder

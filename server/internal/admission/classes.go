@@ -10,10 +10,10 @@ import (
 // use up the slots of another. For example, heartbeats continue while other agent
 // requests wait for a slow database.
 type Limiters struct {
-	Heartbeat Limiter // by node
-	Agent     Limiter // other requests of nodes, by node
-	Operator  Limiter // by token or console session
-	Anonymous Limiter // by address
+	Heartbeat Limiter // heartbeats, keyed by node
+	Agent     Limiter // all other agent requests, keyed by node
+	Operator  Limiter // operator requests, keyed by token or console session
+	Anonymous Limiter // unauthenticated requests, keyed by client address
 }
 
 // Stats returns the statistics of each class, by name.

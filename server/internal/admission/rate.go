@@ -14,18 +14,20 @@ const (
 	// ClientBurst is how many requests a client may start at once after being idle.
 	ClientBurst = 500
 
-	// busyRate is how many slots a client may acquire per second before it counts as
-	// busy. It is also the burst size.
+	// busyRate is how many concurrency slots a client may acquire per second before it
+	// counts as busy, which makes its requests yield the CPU to other clients. It is
+	// also the burst size.
 	busyRate = 50
 
 	pruneInterval = time.Minute
 )
 
-// Throttle waits until client may start another request. It also limits the
-// requests that take no slot, such as transfers and those that are rejected.
+// Throttle waits until client may start another request. This rate limit also applies
+// to requests that take no concurrency slot, such as transfers and rejected requests.
 //
-// It returns [api.Overloaded] if the request is shed, or the error of ctx. Shedding
-// takes [MaxWait], because an immediate error would let the client flood faster.
+// It returns [api.Overloaded] if the request is shed, or the error of ctx. It waits for
+// [MaxWait] before shedding a request, because an immediate error would let the client
+// send requests even faster.
 func (l *Limiter) Throttle(ctx context.Context, client string) error {
 	l.mu.Lock()
 	delay, ok := l.rates.reserve(client, time.Now())

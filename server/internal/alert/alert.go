@@ -24,8 +24,9 @@ const Interval = 15 * time.Second
 // reconnectTime is the longest that an agent waits between connection attempts.
 const reconnectTime = 30 * time.Second
 
-// A kind detects and describes one type of problem. Its text is sent to external
-// services in notifications, so it must not quote free-form messages from nodes.
+// A kind detects and describes one type of problem. Its descriptions are sent to
+// external services in notifications, so they must not include free-form messages
+// from nodes.
 type kind interface {
 	// defaults returns the kind's rule with its default settings.
 	defaults() api.AlertRule

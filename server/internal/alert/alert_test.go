@@ -18,7 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// fixture is a fleet with the nodes a and b, one channel and no alert delays.
+// fixture is a fleet with the nodes a and b, one notification channel and no alert
+// delays.
 type fixture struct {
 	*servertest.Fleet
 	t           *testing.T
@@ -109,7 +110,8 @@ func (f *fixture) simulateRestore() {
 	f.restart()
 }
 
-// deploy starts a rollout and reports its outcome on node a.
+// deploy deploys the app "shop" and has node a report the given outcome for the
+// deploy command.
 func (f *fixture) deploy(def api.AppDefinition, outcome api.Outcome) (deploymentID string) {
 	f.t.Helper()
 	res, err := f.Apps.Deploy(servertest.Admin(f.t), api.DeployAppRequest{App: "shop", AppDefinition: def})
@@ -196,7 +198,7 @@ func TestDiskNearlyFull(t *testing.T) {
 	})
 }
 
-func TestLostSamplesDoNotRestartDiskDelay(t *testing.T) {
+func TestMissingDiskSamplesDoNotResetAlertDelay(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.must(f.Alerts.UpdateRule(t.Context(),
 			api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, DelayS: new(90)}))
@@ -273,7 +275,7 @@ func TestRolloutFailed(t *testing.T) {
 	})
 }
 
-func TestRestoredRolloutFiresOnlyAfterReview(t *testing.T) {
+func TestRolloutAlertAfterRestoreWaitsForFleetResume(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deploy(onNodeA("shop:1"), api.OutcomeFailed)
 		f.must(nil, f.Controller.Reconcile(t.Context()))

@@ -22,7 +22,7 @@ const (
 type target struct {
 	App   string `json:"app,omitempty"`
 	Group string `json:"group,omitempty"`
-	ID    string `json:"id"` // defined by the kind; usually a node ID
+	ID    string `json:"id"` // meaning depends on the alert kind; usually a node ID
 }
 
 type status int
@@ -63,7 +63,7 @@ type timers struct{ failing, healthy map[target]time.Time }
 // snapshot is the input for evaluating one rule.
 type snapshot struct {
 	now      time.Time
-	delay    time.Duration
+	delay    time.Duration // how long a target must fail before an alert fires
 	firing   []storedAlert
 	findings map[target]finding
 }

@@ -11,8 +11,10 @@ import (
 )
 
 // Each timeline has one character per evaluation: failing (x), healthy (.),
-// unknown (?) or obsolete (-). The delay is four evaluations. The timelines belong
-// to nodes a, b and c. Each expected change is "EVALUATION STATE [NODES]".
+// unknown (?) or obsolete (-). The rule's delay before firing is four evaluation
+// intervals. Timelines are separated by spaces and belong to nodes a, b and c. Each
+// expected alert change is "INDEX STATE [NODES]", where INDEX is the zero-based
+// position in the timeline.
 func TestEvaluate(t *testing.T) {
 	statuses := map[byte]status{'x': failing, '.': healthy, '?': unknown, '-': obsolete}
 	for _, tt := range []struct{ name, timelines, want string }{

@@ -14,7 +14,7 @@ import (
 // appUnhealthy detects deployments that are degraded, or whose state is unknown,
 // for example because Docker is down. Alerts are keyed by app and node, so they
 // persist across revisions. The stored state is not trusted while the node
-// is offline or has not reported since a restore.
+// is offline, or has not reported since the server was restored from a backup.
 type appUnhealthy struct{}
 
 func (appUnhealthy) defaults() api.AlertRule {
@@ -46,7 +46,8 @@ func (appUnhealthy) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, err
 	return found, err
 }
 
-// failureDetail names the first service of the spec that has a problem, if known.
+// failureDetail names the first of the deployment's services that has an instance with
+// a problem. It returns "" if there is none, or "state unknown".
 func failureDetail(d deployment.Row) string {
 	if d.State == api.DeploymentUnknown {
 		return "state unknown"
@@ -85,7 +86,7 @@ func (appUnhealthy) check(tx *store.Tx, _ api.AlertRule, t target) (finding, err
 }
 
 func (appUnhealthy) describe(a api.Alert, detail string) (summary, remedy string) {
-	return fmt.Sprintf("App %s is unhealthy on %s", a.App, location(a, detail)),
+	return fmt.Sprintf("App %s is unhealthy on %s", a.App, describeNodes(a, detail)),
 		fmt.Sprintf("Find the cause with `beckon app show %s` and `beckon logs %[1]s`.", a.App)
 }
 

@@ -59,10 +59,11 @@ func backupLocation(a api.Alert, detail string) string {
 	if a.NodeCount == 0 {
 		return " for the server"
 	}
-	return " on " + location(a, detail)
+	return " on " + describeNodes(a, detail)
 }
 
-// backupFailed detects subjects whose latest backup, copy or verification failed.
+// backupFailed detects a database, volume or server whose latest backup, off-node copy
+// or verification failed.
 type backupFailed struct{}
 
 func (backupFailed) defaults() api.AlertRule {
@@ -73,7 +74,8 @@ func (backupFailed) defaults() api.AlertRule {
 }
 
 func (backupFailed) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error) {
-	// For a removed database, only the copy can still succeed.
+	// For a removed database, report only a failed off-node copy, because that is the
+	// only step that can still succeed.
 	failed, err := backuprecord.Select(tx, `
 		WHERE b.id IN (
 			SELECT MAX(id) FROM backups
@@ -91,7 +93,7 @@ func (backupFailed) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, err
 		}
 		name := r.Subject.String()
 		if r.Subject.Type == api.SubjectVolume {
-			name = "a volume of " + r.Subject.App // its key is free-form text from the node
+			name = "a volume of " + r.Subject.App // omit the volume key, which is free-form text from the node
 		}
 		if summary.Error != "" {
 			found[r.Subject.NodeID] = append(found[r.Subject.NodeID], name)
@@ -201,7 +203,7 @@ func (databaseDown) check(tx *store.Tx, _ api.AlertRule, t target) (finding, err
 }
 
 func (databaseDown) describe(a api.Alert, detail string) (summary, remedy string) {
-	return "A database is down on " + location(a, detail),
+	return "A database is down on " + describeNodes(a, detail),
 		"Find the cause with " + showDatabase(detail) + " and `beckon db logs NAME`."
 }
 
@@ -224,6 +226,6 @@ func (databaseReadOnly) check(tx *store.Tx, _ api.AlertRule, t target) (finding,
 }
 
 func (databaseReadOnly) describe(a api.Alert, detail string) (summary, remedy string) {
-	return "A database is full and read-only on " + location(a, detail),
+	return "A database is full and read-only on " + describeNodes(a, detail),
 		"Check its size with " + showDatabase(detail) + ", then run `beckon db update NAME --storage SIZE`."
 }

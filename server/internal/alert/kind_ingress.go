@@ -6,7 +6,8 @@ import (
 )
 
 // scanProxies returns a failing finding for each online node with ingress whose
-// report matches an SQL condition. detail is an SQL expression.
+// current report on its reverse proxy matches an SQL condition. detail is an SQL
+// expression for the finding's detail text.
 func scanProxies(tx *store.Tx, detail, condition string, args ...any) (map[target]finding, error) {
 	rows, err := tx.Query(`
 		SELECT n.id, n.name, `+detail+` FROM node_ingress i JOIN nodes n ON n.id = i.node_id
@@ -24,7 +25,8 @@ func scanProxies(tx *store.Tx, detail, condition string, args ...any) (map[targe
 	return found, err
 }
 
-// checkProxy is like checkNode, but also requires a proxy that is known to be ready.
+// checkProxy is like checkNode, but the finding is healthy only if the node's current
+// report says that its reverse proxy is ready. It is obsolete if ingress is disabled.
 func checkProxy(tx *store.Tx, id string) (finding, error) {
 	f, err := checkNode(tx, id)
 	if err != nil || f.status == obsolete {
@@ -66,7 +68,7 @@ func (ingressDown) describe(a api.Alert, detail string) (summary, remedy string)
 	if len(a.Nodes) > 0 {
 		node = a.Nodes[0]
 	}
-	return "Ingress is down on " + location(a, detail),
+	return "Ingress is down on " + describeNodes(a, detail),
 		"Find the cause in the IngressReady condition of `beckon node show " + node + "`."
 }
 
@@ -91,6 +93,6 @@ func (certificateFailing) check(tx *store.Tx, _ api.AlertRule, t target) (findin
 }
 
 func (certificateFailing) describe(a api.Alert, detail string) (summary, remedy string) {
-	return "A certificate is missing or expiring on " + location(a, detail),
+	return "A certificate is missing or expiring on " + describeNodes(a, detail),
 		"Find the cause with `beckon route list`. Check the host's DNS records, or upload a new certificate."
 }

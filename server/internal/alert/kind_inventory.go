@@ -48,5 +48,5 @@ func (inventoryStale) check(tx *store.Tx, _ api.AlertRule, t target) (finding, e
 }
 
 func (inventoryStale) describe(a api.Alert, _ string) (summary, remedy string) {
-	return "The inventory is stale on " + location(a, ""), "Find the cause with `beckon cluster show`."
+	return "The inventory is stale on " + describeNodes(a, ""), "Find the cause with `beckon cluster show`."
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestInventoryStale(t *testing.T) {
+func TestInventoryStaleAlertFiresAndResolves(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		const title = "The inventory is stale on prod"
 		f.must(f.Alerts.UpdateRule(t.Context(),
@@ -17,6 +17,7 @@ func TestInventoryStale(t *testing.T) {
 		cluster.SyncInventory(t)
 		f.expectNotifications("Resolved: " + title)
 
+		// Restoring the server from a backup must not fire the alert.
 		f.simulateRestore()
 		f.expectNotifications()
 	})

@@ -34,7 +34,8 @@ func (k meshDown) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, error
 	return found, err
 }
 
-// check is called only for a node that is no longer in the mesh.
+// check handles a node that has an alert but that scan omitted, which happens only if
+// the node is no longer in the mesh.
 func (meshDown) check(tx *store.Tx, _ api.AlertRule, t target) (finding, error) {
 	if f, err := checkNode(tx, t.ID); err != nil || f.status == obsolete {
 		return f, err
@@ -43,5 +44,5 @@ func (meshDown) check(tx *store.Tx, _ api.AlertRule, t target) (finding, error) 
 }
 
 func (meshDown) describe(a api.Alert, detail string) (summary, remedy string) {
-	return "The mesh is down on " + location(a, detail), "Find the cause with `beckon mesh status`."
+	return "The mesh is down on " + describeNodes(a, detail), "Find the cause with `beckon mesh status`."
 }

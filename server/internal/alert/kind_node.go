@@ -116,6 +116,6 @@ func (d diskNearlyFull) check(tx *store.Tx, rule api.AlertRule, t target) (findi
 }
 
 func (diskNearlyFull) describe(a api.Alert, detail string) (summary, remedy string) {
-	return "Disk is nearly full on " + location(a, detail),
+	return "Disk is nearly full on " + describeNodes(a, detail),
 		"Free up space or enlarge the disk. `beckon volume list` shows app data, including unused volumes."
 }

@@ -38,7 +38,9 @@ func failedUpgrades(tx *store.Tx) (map[target]finding, error) {
 		}
 		if held, err := r.Held(tx); err != nil {
 			return nil, err
-		} else if held { // it may have been fixed since the backup
+		} else if held {
+			// The rollout was restored from a backup, and the failure may have been
+			// fixed since that backup was taken.
 			f.status = unknown
 		}
 		found[target{Group: r.ID, ID: r.ID}] = f
@@ -46,7 +48,8 @@ func failedUpgrades(tx *store.Tx) (map[target]finding, error) {
 	return found, nil
 }
 
-// checkUpgrade returns the finding for an upgrade that [failedUpgrades] omitted.
+// checkUpgrade returns the current status of an agent rollout that [failedUpgrades]
+// does not report as failing.
 func checkUpgrade(tx *store.Tx, id string) (finding, error) {
 	r, err := rollout.Get(tx, id)
 	switch r.State {

@@ -10,7 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/notify"
 )
 
-// withDescription returns r with its kind, nodes and text derived from its members.
+// withDescription returns r with its kind, nodes and text filled in. They are derived
+// from k and from r.members, the targets (such as nodes) that the alert covers.
 func (r storedAlert) withDescription(k kind) storedAlert {
 	var nodes []string
 	var detail string
@@ -35,8 +36,8 @@ func (r storedAlert) withDescription(k kind) storedAlert {
 	return r
 }
 
-// location names an alert's nodes, as in "web-1 (detail)" or "3 nodes".
-func location(a api.Alert, detail string) string {
+// describeNodes names an alert's nodes, as in "web-1 (detail)" or "3 nodes".
+func describeNodes(a api.Alert, detail string) string {
 	switch {
 	case a.NodeCount != 1:
 		return fmt.Sprintf("%d nodes", a.NodeCount)

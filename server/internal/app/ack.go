@@ -81,8 +81,8 @@ func (h *CommandHooks) SealSecrets(tx *store.Tx, c command.Command, to auth.Call
 	return res, err
 }
 
-// commandSecrets returns everything that a deploy needs except its secret sets.
-// It also returns the version of each set to deliver.
+// commandSecrets returns all confidential input of a deploy except its secret sets.
+// versions maps the name of each secret set to the version to deliver.
 func (h *CommandHooks) commandSecrets(
 	tx *store.Tx, c command.Command, p api.DeployPayload,
 ) (secrets api.CommandSecrets, versions map[string]int64, err error) {

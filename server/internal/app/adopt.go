@@ -18,10 +18,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Adopt implements [api.AdoptOrphan]. It creates a deployment record for an orphan.
-// The spec comes from the orphan's recovery data, an encrypted copy of the revision
-// that the node stores but cannot forge. Adopt returns [api.SpecUnknown] if there
-// is no valid recovery data. See PROTOCOL.md, "Orphans".
+// Adopt implements [api.AdoptOrphan]. It creates a deployment record for an orphan: a
+// deployment that a node reports but the server has no record of, for example after a
+// restore from an older backup. The spec comes from the orphan's recovery data, an
+// encrypted copy of the revision that the node stores but cannot forge. Adopt returns
+// [api.SpecUnknown] if there is no valid recovery data. See PROTOCOL.md, "Orphans".
 func (s *Service) Adopt(ctx context.Context, req api.AdoptOrphanRequest) (res api.Deployment, err error) {
 	err = idempotency.Mutate(ctx, s.cfg.Store, &res, func(tx *store.Tx) error {
 		o, err := getOrphan(tx, req.ID)
@@ -117,8 +118,8 @@ func (s *Service) adopt(tx *store.Tx, a appRecord, o api.Orphan) error {
 	return deployment.Update(tx, d, change)
 }
 
-// adoptRoutes claims the routes of an adopted revision. A certificate that was lost
-// in a restore only causes a warning.
+// adoptRoutes reserves the routes of an adopted revision for its app. A certificate
+// that was lost in a server restore only causes a warning.
 func (s *Service) adoptRoutes(tx *store.Tx, r revision.Revision, change *deployment.Change) error {
 	warnings, err := s.cfg.Ingress.Claim(tx, r)
 	if err != nil {
@@ -201,8 +202,9 @@ func secretValuesLost(appName, set string) error {
 			"check the set, then run `beckon deploy %s` to use its current values", set, appName)
 }
 
-// recoverApp restores an app's spec and placement. It backdates the change, so
-// that the newest revision wins in whatever order orphans are adopted.
+// recoverApp restores an app's spec and placement. It sets the app's update time to
+// the revision's creation time, so that the newest revision becomes the app's spec
+// regardless of the order in which orphans are adopted.
 func (s *Service) recoverApp(tx *store.Tx, a appRecord, recovery revision.Recovery) error {
 	a.Placement, a.Rollout, a.specChanged = recovery.Placement, recovery.Rollout, false
 	a.sourceByAdmin = false

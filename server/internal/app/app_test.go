@@ -228,9 +228,9 @@ func TestAppStatus(t *testing.T) {
 		f.deployWithResult(appWithImage("web:2"), failed)
 		want("running 2/2 on 2 revision 3 failed on node-1: no such image")
 
-		second.activeIDs()
+		second.heartbeatActiveIDs()
 		for range 3 {
-			f.activeIDs()
+			f.heartbeatActiveIDs()
 			f.FlushAndSweep(t)
 			f.Clock.Advance(servertest.OfflineAfter / 2)
 		}

@@ -107,8 +107,9 @@ type commandTarget struct {
 	App   string `json:"app"`
 }
 
-// AuthorizeCommand applies the rules of the app endpoints to a raw command or a
-// batch. It implements [command.Authorizer].
+// AuthorizeCommand applies the authorization rules of the app endpoints to a raw
+// command, which an operator sends directly to one node or in a batch. It implements
+// [command.Authorizer].
 func (h *CommandHooks) AuthorizeCommand(tx *store.Tx, kind api.AnyKind, payload json.RawMessage) error {
 	if !slices.ContainsFunc(h.Kinds(), func(k api.AnyKind) bool { return k.Name() == kind.Name() }) {
 		return nil
@@ -173,6 +174,7 @@ func authorizeRawDeploy(tx *store.Tx, payload json.RawMessage) error {
 }
 
 // auditSpec adds the privileges that a spec uses to the request's audit entry.
+// versions maps the names of secret sets to their versions, and may be nil.
 func auditSpec(tx *store.Tx, subject string, spec api.AppSpec, versions map[string]int64) {
 	if sets := spec.SecretSets(); len(sets) > 0 {
 		for i, name := range sets {

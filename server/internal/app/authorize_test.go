@@ -16,7 +16,7 @@ func privileged() api.AppDefinition {
 	return appWithService(api.Service{Image: "web:1", Container: api.ContainerOptions{Privileged: true}})
 }
 
-func (f *fixture) sendRaw(kind string, payload any) outcome[api.SendCommandResponse] {
+func (f *fixture) sendRawCommand(kind string, payload any) outcome[api.SendCommandResponse] {
 	return try(f.Commands.Send(f.ctx, api.SendCommandRequest{Node: f.agent.ID, Kind: kind, Payload: toJSON(payload)}))
 }
 
@@ -62,7 +62,7 @@ func TestHostAccessNeedsAdmin(t *testing.T) {
 
 		f.deployWithResult(appWithImage("x"), failed) // the privileged revision keeps running
 		wantDenied(t, deployer.tryProtectedOperations(d.AppID, volumeID))
-		deployer.sendRaw("remove", api.RemovePayload{AppID: d.AppID, App: "web"}).
+		deployer.sendRawCommand("remove", api.RemovePayload{AppID: d.AppID, App: "web"}).
 			wantError(t, api.InsufficientScope, "")
 
 		f.deploySuccessfully()
@@ -88,6 +88,8 @@ func TestGainingHostAccessWarnsAboutVolumes(t *testing.T) {
 	})
 }
 
+// After an app with host access is removed, its volumes, its name and any deployment
+// left on a node still require the admin scope.
 func TestHostAccessOutlivesApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		deployer, found := f.as(api.ScopeDeploy), f.deployWithRecoveryData(privileged())
@@ -95,7 +97,7 @@ func TestHostAccessOutlivesApp(t *testing.T) {
 		wantDenied(t, map[string]error{
 			"volume":     try(f.Apps.DeleteVolume(deployer.ctx, api.DeleteVolumeRequest{ID: f.reportVolume()})).err,
 			"volumes":    deployer.remove(true).err,
-			"raw":        deployer.sendRaw("remove_volume", api.RemoveVolumePayload{App: "web", Key: "data"}).err,
+			"raw":        deployer.sendRawCommand("remove_volume", api.RemoveVolumePayload{App: "web", Key: "data"}).err,
 			"reuse name": deployer.deploy(appWithImage("x")).err,
 		})
 		f.finish(f.remove(true), succeeded)
@@ -132,23 +134,27 @@ func TestAppLimitedToken(t *testing.T) {
 	})
 }
 
+// Commands that an operator sends directly to a node, bypassing the app endpoints,
+// are still validated and authorized.
 func TestRawCommands(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		d := f.queueDeploy()
-		f.sendRaw("stop", api.ServicesPayload{AppID: "app_0", App: "web"}).wantError(t, api.Invalid, "app_id")
-		f.sendRaw("stop", api.ServicesPayload{AppID: d.AppID, App: "blog"}).wantError(t, api.Invalid, "app_id")
-		f.sendRaw("deploy", f.ack(d).payload).wantError(t, api.Invalid, "revision_sha256")
+		f.sendRawCommand("stop", api.ServicesPayload{AppID: "app_0", App: "web"}).wantError(t, api.Invalid, "app_id")
+		f.sendRawCommand("stop", api.ServicesPayload{AppID: d.AppID, App: "blog"}).wantError(t, api.Invalid, "app_id")
+		f.sendRawCommand("deploy", f.ack(d).payload).wantError(t, api.Invalid, "revision_sha256")
 
 		f.setSecret("one")
 		spec := appWithService(api.Service{Image: "x", Secrets: []string{"db"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
-		f.as(api.ScopeDeploy).sendRaw("deploy", raw).wantError(t, api.InsufficientScope, "")
-		equal(t, "secret", f.agent.AckSecrets(t, f.sendRaw("deploy", raw).must(t).ID).Sets[0].Values["PW"], "one")
+		f.as(api.ScopeDeploy).sendRawCommand("deploy", raw).wantError(t, api.InsufficientScope, "")
+		equal(t, "secret", f.agent.AckSecrets(t, f.sendRawCommand("deploy", raw).must(t).ID).Sets[0].Values["PW"], "one")
 		try(f.Secrets.Set(f.ctx, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{"web"}})).must(t)
-		f.sendRaw("deploy", raw).wantError(t, api.SecretNotAllowed, "")
+		f.sendRawCommand("deploy", raw).wantError(t, api.SecretNotAllowed, "")
 	})
 }
 
+// Environment values and command arguments are visible only to tokens that can
+// deploy, and are not stored in plain text. Secret files are never returned.
 func TestValuesAreConfidential(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
@@ -219,7 +225,7 @@ func TestRawDeploysAreConfidential(t *testing.T) {
 			equal(t, "delivered spec", f.ack(api.Deployment{CommandID: id}).spec, *spec)
 			f.agent.Run(t, id, result)
 		}
-		f.sendRaw("deploy", raw).must(t)
+		f.sendRawCommand("deploy", raw).must(t)
 		run(f, deployed)
 
 		second := f.onNode(f.join("node-2"))

@@ -37,9 +37,11 @@ type BuildRequest struct {
 	Trace      trace.Context `json:"trace,omitzero"`
 	Definition definition    `json:"definition"`
 	NoCache    bool          `json:"no_cache,omitempty"`
-	// ChangesApp is true if the request has settings that the stored app may lack.
+	// ChangesApp is true if the request supplies a spec, placement or mirror setting,
+	// instead of only rebuilding the stored app.
 	ChangesApp bool `json:"changes_app,omitempty"`
-	// WebhookAccess is set if a webhook sent the request.
+	// WebhookAccess is the request's access to the built-in registry. It is set only
+	// if a webhook sent the request.
 	WebhookAccess *registry.Access `json:"webhook_access,omitempty"`
 }
 
@@ -112,7 +114,8 @@ func (s *Service) deployWithBuild(
 	return res, err
 }
 
-// buildResponse returns the response to a deploy, with only the ID of its rollout.
+// buildResponse returns the response to a deploy that started build b. In the
+// response's Rollout field, only the ID is set.
 func buildResponse(b api.Build, opts api.WriteOptions) api.DeployAppResponse {
 	return api.DeployAppResponse{
 		Build: &b, Revision: b.Revision, Rollout: api.Rollout{ID: b.RolloutID}, Items: []api.Deployment{},
@@ -120,8 +123,8 @@ func buildResponse(b api.Build, opts api.WriteOptions) api.DeployAppResponse {
 	}
 }
 
-// draftBuild authorizes a request. The draft has no spec if the spec has not been
-// fetched yet.
+// draftBuild authorizes a request and returns a draft of the revision to create. For
+// a deploy from git, the draft has no spec, because the repository is fetched later.
 func (s *Service) draftBuild(tx *store.Tx, req BuildRequest) (d draft, err error) {
 	def := req.Definition
 	if def.Git == nil {
@@ -225,8 +228,8 @@ func (rel release) buildTargets() BuildTargets {
 	return t
 }
 
-// Tasks returns the tasks that produce the images. Their Context is unset, and their
-// Input has only the build settings.
+// Tasks returns the tasks that build or mirror the images. In each task, the Context
+// field (the build context) is unset, and Input holds only the build settings.
 func (t BuildTargets) Tasks() (tasks []build.Task, err error) {
 	for _, name := range t.Spec.ServiceNames() {
 		service, platforms := t.Spec.Services[name], t.Platforms[name]
@@ -298,7 +301,7 @@ func (s *Service) CompleteBuild(
 	return err
 }
 
-// recordBaseImageTrust calls [Service.recordTrust] for each base image of a build.
+// recordBaseImageTrust adds a build's untrusted base images to images.untrusted.
 func (s *Service) recordBaseImageTrust(ctx context.Context, images *resolvedImages, buildID string) error {
 	var bases []build.BaseImage
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
@@ -311,7 +314,8 @@ func (s *Service) recordBaseImageTrust(ctx context.Context, images *resolvedImag
 	return err
 }
 
-// requestSpec returns the spec that a request deploys, which may be redacted.
+// requestSpec returns the spec that a request deploys. If the request has no spec,
+// it returns the app's stored spec, in which confidential values are redacted.
 func (s *Service) requestSpec(ctx context.Context, req BuildRequest) (spec api.AppSpec, err error) {
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		a, err := findForChange(tx, req.App, req.Definition.Spec != nil)
@@ -321,9 +325,9 @@ func (s *Service) requestSpec(ctx context.Context, req BuildRequest) (spec api.A
 	return spec, err
 }
 
-// buildDrafter returns the drafter for a request. The drafter checks that the
-// operator may still deploy, because it can run long after the request was
-// authenticated.
+// buildDrafter returns the function that prepares the revision for a request. That
+// function checks that the operator may still deploy, because it can run long after
+// the request was authenticated.
 func (s *Service) buildDrafter(req BuildRequest, images resolvedImages) drafter {
 	prepare := s.definitionDrafter(req.App, req.Definition, images)
 	return func(tx *store.Tx) (draft, error) {
@@ -386,7 +390,7 @@ func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (bu
 		return "", api.Errorf(api.InsufficientScope,
 			"app %s has host access; run `beckon app webhook set %[1]s --allow-host-access` as an admin", a.Name)
 	}
-	if err := s.yieldToPendingChange(tx, a.Name); err != nil {
+	if err := s.checkNoPendingChange(tx, a.Name); err != nil {
 		return "", err
 	}
 	access, err := webhookAccess(tx, a)
@@ -403,10 +407,10 @@ func (s *Service) Redeploy(tx *store.Tx, appID string, allowHostAccess bool) (bu
 	return s.createBuild(tx, req, draft{})
 }
 
-// yieldToPendingChange returns [api.InvalidState] if an unfinished build is about to
+// checkNoPendingChange returns [api.InvalidState] if an unfinished build is about to
 // change the app, and adds a warning to that build. The change is stored only when the
 // build succeeds, so a redeploy would discard it and deploy the older spec.
-func (s *Service) yieldToPendingChange(tx *store.Tx, appName string) error {
+func (s *Service) checkNoPendingChange(tx *store.Tx, appName string) error {
 	builds, err := unfinishedBuilds(tx, appName)
 	if err != nil || len(builds) == 0 {
 		return err
@@ -436,7 +440,7 @@ func (s *Service) CancelRedeploys(tx *store.Tx, appID string) error {
 		return err
 	}
 	req, err := s.LoadBuildRequest(tx, builds[0].ID)
-	if err == nil && req.Operator.ID == "" {
+	if err == nil && req.Operator.ID == "" { // a webhook has no operator ID
 		_, err = s.cancelBuilds(tx, name, "the webhook was changed or removed")
 	}
 	return err

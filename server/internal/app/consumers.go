@@ -87,6 +87,8 @@ func (Consumers) NodeImages(tx *store.Tx, nodeID string) (images []string, err e
 	return images, err
 }
 
+// unfinishedDeploys returns the payloads of a node's unfinished deploy commands. They
+// include raw commands, which an operator sends directly instead of deploying an app.
 func unfinishedDeploys(tx *store.Tx, nodeID string) ([]api.DeployPayload, error) {
 	rows, err := tx.Query(`
 		SELECT payload FROM commands

@@ -80,7 +80,7 @@ func (def *definition) normalize(name string) error {
 	if err := image.CheckReferences(*def.Spec); err != nil {
 		return err
 	}
-	// A small document can expand to a spec so large that storing it would block
+	// A small Compose file can expand to a spec so large that storing it would block
 	// other database writers.
 	if encoded, err := json.Marshal(def.Spec); err != nil {
 		return fmt.Errorf("encode spec: %w", err)
@@ -91,8 +91,9 @@ func (def *definition) normalize(name string) error {
 	return nil
 }
 
-// redactedSpec returns the spec that the definition selects for a, which may be
-// redacted. Mirroring stays enabled until a request disables it.
+// redactedSpec returns the definition's spec or, if it has none, the app's current
+// spec, which may be redacted. Mirroring (copying images into the built-in registry)
+// stays enabled until a request disables it.
 func (def definition) redactedSpec(a appRecord) api.AppSpec {
 	spec := *cmp.Or(def.Spec, &a.Spec)
 	spec.Mirror = *cmp.Or(def.Mirror, new(spec.Mirror || a.Spec.Mirror))
@@ -101,13 +102,13 @@ func (def definition) redactedSpec(a appRecord) api.AppSpec {
 
 // draft is the content of a revision that has been authorized but not stored.
 type draft struct {
-	plan.Snapshot              // nil Secrets select the current versions
+	plan.Snapshot              // if Secrets is nil, the current version of each secret set is used
 	app              appRecord // includes the placement to deploy to
 	imageRevisionID  string    // ID of the revision whose images each node reuses
 	restoredRevision int64     // number of the revision that a rollback restores
 	envBaseRevision  int64     // number of the revision that an environment change builds on
 	fileConflicts    api.ConflictPolicy
-	platforms        map[string][]string // platforms of each entry in Images
+	platforms        map[string][]string // platforms of each image in Images, by service name
 	buildID          string              // the build that produced Images
 	missingImages    []string            // services whose image the registry has lost
 	commits          []api.GitCommit
@@ -221,8 +222,8 @@ func (d *draft) setSource(tx *store.Tx, def definition, stored *api.ComposeSourc
 	case !def.Reload:
 		d.app.sourceByAdmin = auth.HasScope(tx.CallerContext(), api.ScopeAdmin)
 	case len(paths) > 0 && !d.app.sourceByAdmin && !d.app.HostAccess:
-		// Otherwise, any operator could point the app at a repository and wait for an
-		// admin or a webhook to redeploy it.
+		// Without this check, any operator could point the app at a repository and
+		// wait for an admin or a webhook to redeploy it.
 		return api.Errorf(api.InsufficientScope,
 			"these settings need host access, but the repository was not set by an admin: %s; "+
 				"review it, then run `beckon deploy %s --git %s` with an admin token",

@@ -70,8 +70,8 @@ func (s *Service) readDefinition(
 	return a, def, err
 }
 
-// definitionDrafter returns the drafter for a definition whose images have been
-// resolved, which is too slow to do in a transaction.
+// definitionDrafter returns the drafter for a definition. The caller must resolve the
+// images beforehand, because that is too slow to do in the drafter's transaction.
 func (s *Service) definitionDrafter(ref string, def definition, images resolvedImages) drafter {
 	return func(tx *store.Tx) (draft, error) {
 		d, err := s.draftDefinition(tx, ref, def)
@@ -104,7 +104,8 @@ func (s *Service) awaitRollout(ctx context.Context, res *api.DeployAppResponse, 
 	if err := s.describeRollout(ctx, res); err != nil {
 		return err
 	}
-	// A deploy to one node also waits for its result if the rollout was superseded.
+	// If the deploy has only one node, wait for the result of that node's command even
+	// if a newer rollout has superseded this one.
 	if wait := time.Until(deadline); wait > 0 && !res.Done() && len(res.Items) == 1 {
 		if _, err = s.commands.Await(ctx, []string{res.Items[0].CommandID}, wait); err == nil {
 			err = s.describeRollout(ctx, res)
@@ -182,7 +183,8 @@ func (s *Service) createRevision(tx *store.Tx, d *draft) (r revision.Revision, e
 	return r, err
 }
 
-// claimRoutes claims the routes of r and adds any warnings to its draft.
+// claimRoutes reserves the ingress routes of r for its app, and adds any warnings about
+// routes or certificates to d. It fails if another app has a conflicting route.
 func (s *Service) claimRoutes(tx *store.Tx, d *draft, r revision.Revision) error {
 	routeWarnings, err := s.cfg.Ingress.Claim(tx, r)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// UpdateEnv implements [api.UpdateAppEnv]. It builds on the newest revision that
-// has not failed. It returns [api.Invalid] if the app has undeployed changes,
+// UpdateEnv implements [api.UpdateAppEnv]. The new revision is based on the newest
+// one that has not failed. It returns [api.Invalid] if the app has undeployed changes,
 // which it would otherwise have to either deploy or discard.
 func (s *Service) UpdateEnv(ctx context.Context, req api.UpdateAppEnvRequest) (api.DeployAppResponse, error) {
 	return s.deploy(ctx, req.WriteOptions, func(tx *store.Tx) (draft, error) {

@@ -32,7 +32,7 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(t, newFixture(t, fleet)) })
 }
 
-// everywhere selects the nodes created by join.
+// everywhere is a placement that selects every node created by [fixture.join].
 var everywhere = api.Placement{Labels: api.Labels{"site": "a"}}
 
 // singleBatch updates all nodes in one batch.
@@ -237,7 +237,9 @@ func (f *fixture) wantState(id string, want api.DeploymentState, message string)
 	return d
 }
 
-func (f *fixture) activeIDs() []string {
+// heartbeatActiveIDs sends a heartbeat and returns the IDs of the deployments that the
+// response lists as active on the node.
+func (f *fixture) heartbeatActiveIDs() []string {
 	hello := &api.Hello{Capabilities: api.Capabilities()}
 	return f.agent.Heartbeat(f.t, api.HeartbeatRequest{Hello: hello}).ActiveDeployments
 }

@@ -21,8 +21,8 @@ import (
 // resolvedImages holds the digests and manifests of a spec's images.
 type resolvedImages struct {
 	spec     api.AppSpec
-	digests  map[string]string            // of images in other registries, by service
-	internal map[string]registry.Manifest // images in the built-in registry, by service
+	digests  map[string]string            // service name to digest, for external images
+	internal map[string]registry.Manifest // service name to manifest, for the built-in registry
 	warnings []string
 	// untrusted maps each reference whose tag may have been set by a non-admin token to
 	// the image that it resolved to. It includes base images.
@@ -34,9 +34,10 @@ func callerAccess(ctx context.Context) registry.Access {
 	return registry.Access{Apps: auth.AllowedApps(ctx)}
 }
 
-// webhookAccess returns the access of a deploy that an app's webhook starts. Besides the
-// app's own repositories, it covers only those that the latest revision and its build
-// already use, so that a push gains no new access.
+// webhookAccess returns the registry access of a deploy that an app's webhook starts.
+// Besides the app's own image repositories, the deploy may read only the repositories
+// that the latest revision and its build already use, so that a git push cannot gain
+// access to other images.
 func webhookAccess(tx *store.Tx, a appRecord) (registry.Access, error) {
 	access := registry.Access{Apps: []string{a.Name}, Webhook: true}
 	history, err := revision.List(tx, a.ID)
@@ -48,9 +49,9 @@ func webhookAccess(tx *store.Tx, a appRecord) (registry.Access, error) {
 	return access, err
 }
 
-// resolveImages looks up the images of a spec with the given access. produced holds
-// the built and mirrored images by service, once they exist. It must not be called in
-// a transaction.
+// resolveImages looks up the images of a spec with the given access. produced maps
+// service names to the images that have been built or mirrored for them so far.
+// resolveImages must not be called in a transaction.
 func (s *Service) resolveImages(
 	ctx context.Context, spec api.AppSpec, produced map[string]string, access registry.Access,
 ) (resolvedImages, error) {

@@ -65,8 +65,9 @@ func (s *Service) getDeployment(tx *store.Tx, id string) (api.Deployment, error)
 	return s.describeDeployment(tx, row)
 }
 
-// describeDeployment explains what an unfinished deployment is waiting for,
-// unless its node is online and has started it.
+// describeDeployment returns the API representation of a deployment. If the deployment
+// is unfinished, and its node is offline or has not started it, the message explains
+// that it is waiting for the node.
 func (s *Service) describeDeployment(tx *store.Tx, row deployment.Row) (api.Deployment, error) {
 	d := row.Deployment
 	if d.State.Settled() || (d.Message != "" || d.State == api.DeploymentStarting) && !row.NodeOffline {

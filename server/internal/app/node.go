@@ -11,14 +11,15 @@ import (
 )
 
 // ActiveDeployments returns the sorted IDs of the deployments that may have
-// instances on a node, including orphans.
+// instances on a node, including orphans (instances that the node reports but that
+// have no deployment record).
 func ActiveDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	return deploymentIDs(tx, nodeID, false)
 }
 
-// RunningDeployments is like [ActiveDeployments] but also includes deployments
-// that are waiting or starting.
-func RunningDeployments(tx *store.Tx, nodeID string) ([]string, error) {
+// ActiveOrPendingDeployments is like [ActiveDeployments] but also includes
+// deployments that are waiting or starting.
+func ActiveOrPendingDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	return deploymentIDs(tx, nodeID, true)
 }
 
@@ -38,7 +39,7 @@ func deploymentIDs(tx *store.Tx, nodeID string, inProgress bool) ([]string, erro
 // NodeRemoved updates the deployments of a node that left or was revoked, and
 // deletes the records of its orphans and volumes. The deployments become failed
 // if reason is "node_left". Otherwise they become unknown, because a revoked node
-// may still be running them. [CommandHooks] handles those that are in progress.
+// may still be running them. [CommandHooks] handles deployments that are in progress.
 func NodeRemoved(tx *store.Tx, nodeID, reason string) error {
 	change := deployment.Change{
 		State: api.DeploymentUnknown, Message: "the node can no longer report its state: " + reason,

@@ -11,6 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
+// An orphan is a deployment on a node that the server has no record of, for example
+// after the server is restored from an older backup. See [api.Orphan].
+
 // maxOrphanBytes limits the data stored for the orphans of one node.
 const maxOrphanBytes = 4 << 20
 

@@ -38,7 +38,7 @@ func TestOrphanLifecycle(t *testing.T) {
 		other.reportUnexpected(unexpectedReport("dep_3", "web")).must(t)
 		equal(t, "by app", f.orphanIDs(api.ListOrphansRequest{App: "web"}), []string{"dep_3", "dep_1"})
 		equal(t, "by node", f.orphanIDs(api.ListOrphansRequest{Node: "node-1"}), []string{"dep_2", "dep_1"})
-		equal(t, "active", f.activeIDs(), []string{"dep_1", "dep_2"})
+		equal(t, "active", f.heartbeatActiveIDs(), []string{"dep_1", "dep_2"})
 
 		f.reportStates(stateReport("dep_1", api.DeploymentStopped), stateReport("dep_2", api.DeploymentRemoved)).must(t)
 		o := try(f.Apps.ListOrphans(f.ctx, api.ListOrphansRequest{Node: f.agent.ID})).must(t).Items[0]

@@ -40,9 +40,9 @@ func choosePlacement(tx *store.Tx, requested, stored api.Placement) (api.Placeme
 	return api.Placement{Node: nodes[0].Name}, nil
 }
 
-// placeWithDatabases checks the draft's database links. Unless a placement is
-// requested or the stored one uses labels or a count, it places the app on the
-// node that has the databases.
+// placeWithDatabases checks the databases that the draft revision links to, and places
+// the app on the node that runs them. It leaves the placement unchanged if the request
+// specifies a placement, or if the app's stored placement uses labels or a count.
 func (d *draft) placeWithDatabases(tx *store.Tx, requested api.Placement) error {
 	linked, err := dbrecord.ResolveLinks(tx, d.app.Name, d.Spec)
 	if err != nil || len(linked) == 0 {

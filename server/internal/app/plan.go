@@ -37,8 +37,9 @@ func (s *Service) Plan(ctx context.Context, req api.PlanAppRequest) (res api.Pla
 	return rel.plan, err
 }
 
-// planDrafter returns the drafter for the plan of a deploy. It fetches a Compose
-// project from its repository, but builds nothing.
+// planDrafter returns the [drafter] that prepares the revision that a deploy of req
+// would create. If the app's Compose project is in a git repository, planDrafter
+// fetches it, but builds nothing.
 func (s *Service) planDrafter(ctx context.Context, req api.PlanAppRequest) (drafter, error) {
 	a, def, err := s.readDefinition(ctx, req.App, req.AppDefinition)
 	if err != nil {
@@ -67,7 +68,9 @@ func (s *Service) buildPlan(tx *store.Tx, d draft, selection controller.Selectio
 	if err != nil {
 		return p, err
 	}
-	present, unselected := map[string]deployment.Row{}, map[string]string{} // by node ID
+	// Both maps are keyed by node ID. present holds the deployment that each node has
+	// now. unselected holds the names of nodes that have the app but are not selected.
+	present, unselected := map[string]deployment.Row{}, map[string]string{}
 	for _, row := range active {
 		if !selection.Selected[row.NodeID] {
 			unselected[row.NodeID] = row.Node
@@ -144,8 +147,9 @@ func warnAboutFailedBase(tx *store.Tx, p *api.Plan, d draft) error {
 	return nil
 }
 
-// warnAboutOrphans adds a warning if any of the named nodes has an orphan of the
-// app. After a restore, that orphan is usually newer than the stored spec.
+// warnAboutOrphans adds a warning if any of the named nodes has an orphan of the app:
+// a deployment that the server has no record of. After the server is restored from a
+// backup, an orphan is usually newer than the stored spec.
 func warnAboutOrphans(tx *store.Tx, p *api.Plan, appName string, nodeNames []string) error {
 	orphans, err := queryOrphans(tx, `WHERE o.app = $1 ORDER BY n.name`, appName)
 	nodeNames = slices.Sorted(slices.Values(nodeNames))
@@ -165,7 +169,7 @@ func warnAboutOrphans(tx *store.Tx, p *api.Plan, appName string, nodeNames []str
 }
 
 // planPinnedImages adjusts the plan when each node reuses the images that it ran for
-// an earlier revision.
+// an earlier revision. present holds each node's current deployment, by node ID.
 func planPinnedImages(
 	tx *store.Tx, p *api.Plan, revisionID string, nodes []node.Row, present map[string]deployment.Row,
 ) error {

@@ -88,8 +88,8 @@ func (rel release) matches(other release) bool {
 	return reflect.DeepEqual(inputs(rel.draft), inputs(other.draft))
 }
 
-// commitRelease atomically creates a revision and begins its rollout. In the
-// response, the rollout may have only its ID set.
+// commitRelease atomically creates a revision and begins its rollout. Unless the
+// request has an idempotency key, only the ID of res.Rollout is set.
 func (s *Service) commitRelease(
 	ctx context.Context, opts api.WriteOptions, prepare drafter,
 ) (res api.DeployAppResponse, err error) {
@@ -141,7 +141,8 @@ func (s *Service) planAndCommit(
 	return res, err
 }
 
-// beginRelease begins the rollout of a planned release and ends the app's builds.
+// beginRelease begins the rollout of a planned release and finishes the app's builds:
+// it marks the build that produced the release as succeeded and cancels the others.
 func (s *Service) beginRelease(tx *store.Tx, rel *release) (rolloutID string, err error) {
 	r := rel.revision
 	if err := rel.draft.checkImages(); err != nil {

@@ -62,7 +62,8 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAppRequest) (api.App
 }
 
 // markForRemoval records that an app is being removed. It returns [api.Conflict] if
-// the app has changed since the record a was read and the removal was authorized.
+// the app has changed since a was read, because the removal was authorized for that
+// state of the app.
 func (s *Service) markForRemoval(tx *store.Tx, a appRecord, withVolumes bool) error {
 	var changed bool
 	err := tx.QueryRow(`
@@ -156,7 +157,7 @@ func finishRemoval(tx *store.Tx, appName string) error {
 	if err := revision.DeleteAll(tx, a.ID); err != nil {
 		return err
 	}
-	// The webhook's row is deleted together with the app's.
+	// Deleting the app also deletes its webhook's row, but not the webhook's secret.
 	if err := vault.Delete(tx, WebhookSecretID(a.ID)); err != nil {
 		return err
 	}
@@ -193,7 +194,7 @@ func (s *Service) DeleteVolume(ctx context.Context, req api.DeleteVolumeRequest)
 	})
 }
 
-// findAppAndNodeForChange returns the app and node of a volume or orphan, after
+// findAppAndNodeForChange returns the app and node of a volume or [api.Orphan], after
 // checking that the caller may change the app's volumes and orphans on that node.
 // The app need not exist.
 func findAppAndNodeForChange(tx *store.Tx, appName, nodeID string) (a appRecord, n node.Row, err error) {

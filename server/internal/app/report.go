@@ -74,6 +74,9 @@ type nodeReport struct {
 	staleVolumeApps map[string]bool // apps with a removal result newer than the report
 }
 
+// findStaleApps sets r.staleApps and r.staleVolumeApps from the command results that
+// arrived after asOf, the time of the report. The report may be out of date for
+// those apps.
 func (r *nodeReport) findStaleApps(asOf *time.Time) error {
 	if asOf == nil {
 		return nil
@@ -158,7 +161,8 @@ func (r *nodeReport) updateDeployment(d deployment.Row, item api.UnexpectedDeplo
 }
 
 // applyUnexpected handles a deployment that is not active on the node according
-// to the server. d and o are the records with its ID, or zero values.
+// to the server. d and o are the deployment and orphan records that have the
+// reported ID. Each is the zero value if there is no such record.
 func (r *nodeReport) applyUnexpected(d deployment.Row, o api.Orphan, item api.UnexpectedDeployment) error {
 	var spec *api.AppSpec
 	if recovery, err := r.revisions.OpenRecovery(r.tx, item.DeploymentID, item.RecoveryData); err == nil {

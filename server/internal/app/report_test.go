@@ -16,7 +16,7 @@ func TestReportUpdatesState(t *testing.T) {
 			api.DeploymentDegraded, api.DeploymentUnknown, api.DeploymentRunning,
 			api.DeploymentStopped, api.DeploymentRemoved,
 		} {
-			equal(t, "active", f.activeIDs(), []string{d.ID})
+			equal(t, "active", f.heartbeatActiveIDs(), []string{d.ID})
 			for range 2 {
 				f.reportStates(stateReport(d.ID, s), stateReport(neverRan.ID, s), stateReport(waiting.ID, s)).must(t)
 			}
@@ -25,12 +25,14 @@ func TestReportUpdatesState(t *testing.T) {
 		}
 		f.reportStates(stateReport(d.ID, api.DeploymentRunning)).must(t)
 		equal(t, "events", f.EventKinds(t, d.ID), want)
-		equal(t, "active", len(f.activeIDs()), 0)
+		equal(t, "active", len(f.heartbeatActiveIDs()), 0)
 		f.wantState(neverRan.ID, api.DeploymentFailed, "no such image")
 		f.wantState(waiting.ID, api.DeploymentWaiting, "")
 	})
 }
 
+// A progress report sets the message of a deployment that is starting. It is ignored
+// once the deploy has finished.
 func TestProgressReports(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		d := f.queueDeploy()
@@ -123,11 +125,13 @@ func TestReportReactivatesDeploymentUnlessStale(t *testing.T) {
 		f.report(report).must(t)
 		f.wantState(old.ID, api.DeploymentRunning, "was marked replaced")
 		f.wantState(current.ID, api.DeploymentRemoved, "reverted to revision 1")
-		equal(t, "active", f.activeIDs(), []string{old.ID})
+		equal(t, "active", f.heartbeatActiveIDs(), []string{old.ID})
 		equal(t, "commands", f.Count(t, `FROM commands`), 2)
 	})
 }
 
+// The node's state goes back to before the third deploy, as after a disk restore. The
+// server accepts the node's report that the second deployment is running again.
 func TestRevertedNodeReportsOlderDeployment(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		first, second, third := f.deploySuccessfully(), f.deploySuccessfully(), f.deploySuccessfully()

@@ -65,7 +65,8 @@ func applyCommandState(tx *store.Tx, c command.Command, to api.State, result *ap
 }
 
 // commandDeployment returns the deployment that c was queued for. It returns
-// [api.NotFound] for a raw command, even one that names an existing deployment.
+// [api.NotFound] for a raw command (one that an operator sent directly to a node),
+// even if its payload names an existing deployment.
 func commandDeployment(tx *store.Tx, c command.Command, id string) (deployment.Row, error) {
 	d, err := deployment.Get(tx, id)
 	if err == nil && d.CommandID != c.ID {

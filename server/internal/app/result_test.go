@@ -61,7 +61,7 @@ func TestOnlySuccessfulDeployReplacesPrevious(t *testing.T) {
 		f.wantState(first.ID, api.DeploymentReplaced, "by revision 3")
 		f.wantState(second.ID, api.DeploymentFailed, "no such image")
 		equal(t, "instances", f.wantState(third.ID, api.DeploymentRunning, "").Instances, []api.Instance{readyInstance})
-		equal(t, "active", f.activeIDs(), []string{third.ID})
+		equal(t, "active", f.heartbeatActiveIDs(), []string{third.ID})
 	})
 }
 
@@ -81,7 +81,7 @@ func TestResultsOutOfOrder(t *testing.T) {
 func TestLateResults(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		abandoned, lost, replaced := f.queueDeploy(), f.queueDeploy(), f.queueDeploy()
-		f.activeIDs()
+		f.heartbeatActiveIDs()
 		f.FlushAndSweep(t)
 		for _, d := range []api.Deployment{abandoned, lost, replaced} {
 			f.ack(d)
@@ -97,7 +97,7 @@ func TestLateResults(t *testing.T) {
 		latest := restarted.deploySuccessfully()
 		equal(t, "command state", try(f.agent.Result(t, replaced.CommandID, deployed)).must(t), api.Lost)
 		f.wantState(replaced.ID, api.DeploymentReplaced, "by revision 4")
-		equal(t, "active", restarted.activeIDs(), []string{latest.ID})
+		equal(t, "active", restarted.heartbeatActiveIDs(), []string{latest.ID})
 	})
 }
 

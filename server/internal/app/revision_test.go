@@ -122,7 +122,7 @@ func TestRevisionsPinDigests(t *testing.T) {
 	})
 }
 
-func TestPlanComparesWithWhatRuns(t *testing.T) {
+func TestPlanComparesWithRunningRevision(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		equal(t, "action", f.plan(appWithImage("web")).must(t).Services[0].Action, api.ServiceCreate)
 		f.get().wantError(t, api.NotFound, "")
@@ -251,7 +251,7 @@ func TestFileMounts(t *testing.T) {
 	})
 }
 
-func TestDeployMustFitInAck(t *testing.T) {
+func TestDeployIsRejectedIfSpecAndSecretsExceedAckSize(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		large, values := strings.Repeat("x", 60<<10), map[string]string{}
 		for i := range 12 {

@@ -23,7 +23,8 @@ func (s *Service) Rollback(ctx context.Context, req api.RollbackAppRequest) (api
 	return s.deploy(ctx, req.WriteOptions, prepare)
 }
 
-// rollbackDrafter must not be called in a transaction, because it reads the registry.
+// rollbackDrafter returns the function that prepares a rollback's new revision. It must
+// not be called in a transaction, because it reads the registry.
 func (s *Service) rollbackDrafter(ctx context.Context, req api.RollbackAppRequest) (drafter, error) {
 	missing, err := s.findMissingImages(ctx, req)
 	if err != nil {
@@ -170,7 +171,7 @@ func (s *Service) draftRevision(tx *store.Tx, a appRecord, r revision.Revision) 
 		d.app.sourceByAdmin = sameSource(stored.Source, d.Spec.Source)
 	}
 	err = reacquireFiles(tx, a.Name, d.Spec)
-	if errors.Is(err, api.FileMissing) { // nothing is built, so a build context may be missing
+	if errors.Is(err, api.FileMissing) { // retry without build contexts, because nothing is rebuilt
 		err = reacquireFiles(tx, a.Name, r.ForNodes(d.Spec))
 	}
 	return d, err

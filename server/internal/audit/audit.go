@@ -33,11 +33,11 @@ type Service struct {
 	log            *slog.Logger
 
 	dirty atomic.Bool // this server has appended entries since the last checkpoint
-	poll  atomic.Bool // other servers may append entries, so always check
+	poll  atomic.Bool // other servers may append entries, so Checkpoint always queries the database
 
 	mu         sync.Mutex
 	checkpoint api.AuditCheckpoint // contents of the checkpoint file
-	checked    api.AuditCheckpoint // last entry at the previous update of the file
+	checked    api.AuditCheckpoint // latest entry that the previous call to Checkpoint saw
 	limiter    rejectionLimiter
 }
 

@@ -289,7 +289,7 @@ func TestSustainedFloodIsRateLimited(t *testing.T) {
 	}
 
 	const day = 24 * 60
-	simulate(60, 30) // use up the bursts
+	simulate(60, 30) // exhaust the burst allowances of the rate limits
 	for _, rate := range []int{30, 1} {
 		if n := simulate(day, rate); n != 120 {
 			t.Errorf("a day at %d requests per minute added %d entries, want 120", rate, n)

@@ -20,7 +20,8 @@ type storedCheckpoint struct {
 	RestoredAt int64 `json:"restored_at_ms,omitempty"` // see [pki.Authority.RestoredAt]
 }
 
-// Start loads and updates the checkpoint.
+// Start loads and updates the checkpoint, a file that records the latest audit entry
+// so that truncation of the log can be detected.
 func (s *Service) Start(ctx context.Context) error {
 	last, err := s.lastEntry(ctx)
 	if err != nil {
@@ -28,7 +29,7 @@ func (s *Service) Start(ctx context.Context) error {
 	}
 	switch err := s.LoadCheckpoint(); {
 	case err == nil || last.Seq == 0:
-	case errors.Is(err, os.ErrNotExist) && s.store.Bus().Shared(): // normal for a server that joins
+	case errors.Is(err, os.ErrNotExist) && s.store.Bus().Shared(): // normal for an additional server
 		s.log.Info("creating this server's first audit checkpoint", "seq", last.Seq)
 	default:
 		s.log.Warn("creating a new audit checkpoint; this server cannot detect earlier truncation", "err", err)

@@ -105,8 +105,8 @@ func (s *Service) Export(ctx context.Context, w io.Writer) error {
 	return s.export(ctx, w, head)
 }
 
-// head returns the signed checkpoint and the trust document, which holds the
-// certificates needed to verify the signature.
+// head returns the first line of an export: the signed checkpoint and the trust
+// document, which holds the certificates needed to verify the signature.
 func (s *Service) head(ctx context.Context) (h api.AuditHead, err error) {
 	if err := s.Checkpoint(ctx); err != nil { // the previous checkpoint is still valid
 		s.log.Warn("failed to update the audit checkpoint", "err", err)

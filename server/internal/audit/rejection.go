@@ -42,7 +42,7 @@ type rejectionLimiter struct {
 	suppressed map[api.Code]int64 // rejections awaiting a summary entry
 }
 
-// bucket is a leaky bucket. Its level is the time it needs to drain.
+// bucket is a leaky bucket. Its level is measured as the time until it is empty.
 type bucket struct{ level time.Duration }
 
 // add counts one audit entry and reports whether it is within the rate limit.

@@ -16,8 +16,8 @@ import (
 )
 
 // Verifier verifies client certificates on each request. The TLS layer requests
-// them but does not verify them, because a failed handshake cannot explain the
-// error and a connection can outlive its certificate.
+// them but does not verify them, because a failed handshake cannot tell the client
+// what is wrong, and because a connection can outlive its certificate.
 type Verifier struct {
 	cas   CASource
 	clock func() time.Time

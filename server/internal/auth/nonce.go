@@ -30,8 +30,8 @@ const (
 // which the first caller of each batch runs.
 type nonceWriter struct {
 	store *store.Store
-	// turn is held while a batch is written. It carries the start time of the
-	// previous write.
+	// turn acts as a lock: a writer receives from it before writing a batch and sends
+	// to it afterward. The value is the start time of the previous write.
 	turn chan time.Time
 
 	mu   sync.Mutex

@@ -49,7 +49,7 @@ type Operators struct {
 	store *store.Store
 
 	mu       sync.Mutex
-	lastUsed map[string]time.Time // by token ID, since the last Flush
+	lastUsed map[string]time.Time // token ID to the time of its last use, until Flush stores it
 	revoked  chan struct{}        // see NextRevocation
 }
 
@@ -195,8 +195,10 @@ func (o *Operators) AuthenticateToken(ctx context.Context, token string) (Operat
 	operator.ExpiresAt = store.Time(expires)
 	o.recordUse(operator.ID, now)
 	if usedAt == 0 && o.store.Bus().Shared() {
-		// Reissue on another server must see the first use. A failed write stays
-		// buffered and must not block the token, for example on a full disk.
+		// Store the token's first use immediately, because [Operators.Reissue] on
+		// another server must refuse to replace a token that has been used. If the
+		// write fails, for example on a full disk, the time stays buffered and the
+		// request is still authenticated.
 		_ = o.Flush(store.WithoutHooks(ctx))
 	}
 	return operator, nil

@@ -57,7 +57,7 @@ func (c *ReplayCache) Add(ctx context.Context, node string, r seal.SignedRequest
 		return err
 	case !isNew:
 		return replayedError()
-	case c.store.Now().Sub(r.Created) > maxSignatureAge: // an earlier use may have been pruned
+	case c.store.Now().Sub(r.Created) > maxSignatureAge: // the nonce may already have been pruned
 		return api.Errorf(api.StaleSignature, "the request's signature expired while it was checked; sign it again")
 	}
 	return nil

@@ -192,7 +192,9 @@ func TestFailedFlushRetainsLastUsedTimes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.Exec(t, `UPDATE operator_tokens SET used_at = 1`) // the first use is not always buffered
+		// Mark the token as used. On PostgreSQL, the first use is written immediately
+		// instead of being buffered.
+		f.Exec(t, `UPDATE operator_tokens SET used_at = 1`)
 		if _, err := o.Authenticate(bearer(token.Token)); err != nil {
 			t.Fatal(err)
 		}

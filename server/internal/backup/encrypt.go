@@ -15,9 +15,9 @@ const (
 	ageMagic  = "age-encryption.org/"
 	gzipMagic = "\x1f\x8b"
 
-	// scryptWorkFactor makes each passphrase guess cost 64 MiB of memory, as
-	// for approval codes. It is no higher because a backup pays the same cost
-	// while the server is running on the same host.
+	// scryptWorkFactor makes each passphrase guess cost 64 MiB of memory. It is
+	// not higher because creating a backup needs that much memory too, on the host
+	// where the server is running.
 	scryptWorkFactor = 16
 )
 

@@ -12,9 +12,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// newerKeys returns the target's CA and signing keys if the CA has been rotated since
-// the backup, because nodes no longer trust the old keys. tables lists the target's
-// PostgreSQL tables.
+// newerKeys returns the CA and signing keys from the database that the restore is about
+// to replace, if the CA has been rotated since the backup. The restored server must use
+// them, because nodes no longer trust the keys in the backup. tables lists the tables
+// that exist in the target's PostgreSQL database.
 func (t Target) newerKeys(ctx context.Context, m Manifest, tables []string, l LostChanges) (*pki.Keys, KeyStatus) {
 	var unavailable KeyStatus
 	if l.caRotated {
@@ -56,7 +57,7 @@ func (t Target) readKeys(ctx context.Context, url string) (keys *pki.Keys, err e
 }
 
 // retainsSecretKey reports whether the target has a secret key file that a restore
-// does not replace. Other servers may have copies of it.
+// does not replace. Other servers may have copies of that file.
 func (t Target) retainsSecretKey() bool {
 	dir, dirErr := filepath.Abs(t.Dir)
 	path, pathErr := filepath.Abs(t.SecretKeyPath)
@@ -64,8 +65,9 @@ func (t Target) retainsSecretKey() bool {
 		vault.IsKeyFile(path)
 }
 
-// restoreKeys verifies the vault of the unpacked database st, and stores the keys that
-// the restored server will use. If keys is nil, it uses the keys in the backup.
+// restoreKeys checks that the vault (the encrypted values) in st, the database unpacked
+// from the backup, can be decrypted. It then stores the CA and signing keys that the
+// restored server will use. If keys is nil, it uses the keys in the backup.
 func (t Target) restoreKeys(
 	ctx context.Context, st *store.Store, stagingDir string, keys *pki.Keys,
 ) (*pki.Authority, error) {

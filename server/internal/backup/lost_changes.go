@@ -67,8 +67,9 @@ var routineEndpoints = []api.AnyEndpoint{
 	api.CreateSignInLink, api.RevokeSession, // a restore ends all sessions
 }
 
-// isRoutine reports whether a lost operation only needs to be counted. It returns
-// false for an unknown one, so that new kinds of revocation are listed by default.
+// isRoutine reports whether an audit log operation is known not to affect access control,
+// so that it is counted in OtherChanges instead of listed in AccessChanges. It returns
+// false for an unknown operation, so that new kinds of revocation are listed by default.
 func isRoutine(operation string) bool {
 	switch operation {
 	case "automatic pause", "automatic rollback", "deploy after build", "beckon server", "beckon restore":

@@ -7,6 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// A restore undoes the changes made since the backup. Those that may affect access
+// control are listed individually. Routine ones, such as deploys, are only counted.
 func TestLostChangesAreListedUnlessRoutine(t *testing.T) {
 	for operation, want := range map[string]bool{
 		"PATCH /api/v1/nodes/{node}":           true,

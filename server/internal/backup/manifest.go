@@ -24,7 +24,8 @@ const (
 // reads.
 const formatVersion = 2
 
-// Manifest describes the contents of a backup.
+// Manifest describes the contents of a backup. A backup omits the off-node copies of
+// database and volume backups, but includes their encryption keys.
 type Manifest struct {
 	Format  int       `json:"format"`
 	Version string    `json:"version"` // version of the server that wrote it
@@ -34,7 +35,7 @@ type Manifest struct {
 	SHA256         map[string]string   `json:"sha256"`                   // hex hash of each entry, by name
 	DamagedUploads []string            `json:"damaged,omitempty"`        // IDs of uploads omitted as corrupt or missing
 	DeletedUploads []string            `json:"removed,omitempty"`        // IDs of uploads deleted during the backup
-	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // off-node copies; only keys are included
+	OmittedCopies  int                 `json:"omitted_copies,omitempty"` // number of copies left in backup storage
 	OmittedImages  bool                `json:"omitted_images,omitempty"` // the built-in registry was not empty
 	Audit          api.AuditCheckpoint `json:"audit"`                    // latest audit entry included
 

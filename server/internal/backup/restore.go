@@ -141,8 +141,8 @@ func (t Target) existingData(ctx context.Context) (existing, tables []string, er
 // restore in it and pauses automatic changes. It returns the restore's unique
 // ID, called its timeline.
 //
-// If newerKeys is not nil, it replaces the backup's CA and signing keys. It also
-// sets lost.NodeNames.
+// If newerKeys is not nil, those keys replace the backup's CA and signing keys.
+// prepare also sets lost.NodeNames.
 func (t Target) prepare(
 	ctx context.Context, stagingDir string, m Manifest, newerKeys *pki.Keys, lost *LostChanges,
 ) (timeline string, err error) {

@@ -25,7 +25,8 @@ const (
 	committedDir     = ".restore-committed"  // existing files are being archived
 	installingDir    = ".restore-installing" // new files are being moved into place
 
-	// verifyDirPrefix starts the name of the directory of a test restore.
+	// verifyDirPrefix is the name prefix of the scratch directory into which
+	// [Storage.Verify] restores a backup to test it.
 	verifyDirPrefix = ".verify-"
 
 	// PreviousDirPrefix starts the name of the directory that preserves the
@@ -63,9 +64,9 @@ func Interrupted(dir string) (bool, error) {
 }
 
 // Recover completes an interrupted restore if it had committed, and discards it
-// otherwise. The caller must hold the lock on dir. hasTimeline reports whether
-// the server's database contains the restore with the given ID (its timeline);
-// see [TimelineChecker].
+// otherwise. The caller must hold the lock on dir. Each restore has an ID, called its
+// timeline. hasTimeline reports whether the restore with that ID was committed to the
+// server's database; see [TimelineChecker].
 func Recover(dir string, hasTimeline func(timeline string) (bool, error)) error {
 	if err := os.RemoveAll(filepath.Join(dir, unpackingDir)); err != nil {
 		return fmt.Errorf("discard incomplete restore: %w", err)
@@ -84,7 +85,7 @@ func Recover(dir string, hasTimeline func(timeline string) (bool, error)) error 
 		}
 		if !committed {
 			err = os.RemoveAll(path)
-		} else if err = removeGlob(path, DatabaseFile+"*"); err == nil { // already imported
+		} else if err = removeGlob(path, DatabaseFile+"*"); err == nil { // already imported into PostgreSQL
 			err = durableRename(path, filepath.Join(dir, committedDir))
 		}
 		if err != nil {

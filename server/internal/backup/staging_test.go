@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestRecoverWithPatternCharactersInPath(t *testing.T) {
+func TestRecoverWithGlobCharactersInPath(t *testing.T) {
 	for staging, committed := range map[string]bool{
 		unpackingDir: false, pendingDirPrefix + "1": true, committedDir: true,
 	} {

@@ -43,8 +43,8 @@ func NewStorage(bucket blob.Bucket, source Source, v *vault.Vault) *Storage {
 	return &Storage{bucket: bucket, source: source, vault: v}
 }
 
-// fleetID returns an ID that survives key rotations and restores. Changing the
-// label that it is derived from would hide existing backups.
+// fleetID returns an ID that survives key rotations and restores. Do not change the
+// string "cluster" below: the ID would change, and existing backups would not be found.
 func (s *Storage) fleetID(ctx context.Context) (id string, err error) {
 	err = s.source.Store.View(ctx, func(tx *store.Tx) error {
 		id, err = s.vault.Fingerprint(tx, "cluster", nil)
@@ -160,7 +160,7 @@ func (s *Storage) List(ctx context.Context) (backups []api.Backup, err error) {
 	return backups, err
 }
 
-// storedBackup is an object with a parsed name.
+// storedBackup is an object in backup storage, with the fields parsed from its name.
 type storedBackup struct {
 	blob.Object
 	at        time.Time
@@ -232,7 +232,8 @@ func openObject(ctx context.Context, bucket blob.Bucket, o blob.Object) (io.Read
 	return objectReader{content, bucket}, nil
 }
 
-// objectReader marks read errors, so that an outage is not reported as corruption.
+// objectReader converts read errors to [api.Unavailable], so that a storage outage is
+// not reported as a corrupt backup.
 type objectReader struct {
 	io.ReadCloser
 	bucket blob.Bucket

@@ -35,7 +35,7 @@ const tempPrefix = ".tmp-"
 type Source struct {
 	Store         *store.Store
 	Blobs         blob.Store
-	Registry      blob.Bucket // not included; nil means that it is empty
+	Registry      blob.Bucket // only checked for content, never backed up; nil if empty
 	Dir           string      // data directory
 	SecretKeyPath string      // path of the secret key file
 	Version       string

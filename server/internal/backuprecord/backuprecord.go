@@ -20,7 +20,7 @@ type Record struct {
 	ID       string
 	Subject  api.Subject
 	Kind     api.BackupKind
-	Schedule string // name
+	Schedule string // name of the schedule that created the backup, if any
 	State    api.BackupState
 	Error    string
 
@@ -77,8 +77,9 @@ func (r Record) HasLocalFile() bool { return r.OnNode && r.NodeActive }
 // HasCopy reports whether the backup is in the server's backup storage.
 func (r Record) HasCopy() bool { return r.Copy.State == api.BackupSucceeded }
 
-// Uploaded reports whether the server can read a database or volume backup without
-// its node. The copy may still be on its way to backup storage.
+// Uploaded reports whether the node has uploaded a copy of a database or volume
+// backup, and the server still has that copy. Unlike [Record.HasCopy], it is also
+// true before the server has moved the copy to backup storage.
 func (r Record) Uploaded() bool { return r.CopyID != "" && !r.CopyMissing }
 
 // Available reports whether the backup's data exists anywhere.
@@ -99,9 +100,9 @@ func (r Record) API() api.Backup {
 	}
 }
 
-// SubjectKey returns a string that is equal for two subjects if and only if they
-// are the same data. A database that reuses a name is a different subject, and so
-// is a volume of the same app on another node.
+// SubjectKey returns a unique key for a subject, which is what a backup is taken
+// of: a database, a volume or the server. A new database that reuses a name is a
+// different subject, and so is a volume of the same app on another node.
 func SubjectKey(s api.Subject) string {
 	switch s.Type {
 	case api.SubjectDatabase:
@@ -144,8 +145,8 @@ func Select(tx *store.Tx, clause string, args ...any) ([]Record, error) {
 	return store.Collect(rows, scan)
 }
 
-// Lookup returns the record with the given ID, even a deleted one. Its ID is empty
-// if there is none.
+// Lookup returns the record with the given ID, even if it is marked as deleted. It
+// returns the zero Record if there is no such record.
 func Lookup(tx *store.Tx, id string) (Record, error) {
 	list, err := Select(tx, `WHERE b.id = $1`, id)
 	if len(list) == 0 {
@@ -235,7 +236,8 @@ func Summarize(list []Record) api.BackupSummary {
 			copyAt = max(copyAt, r.CreatedAt)
 		}
 		backupAt, verifiedAt = max(backupAt, r.CreatedAt), max(verifiedAt, r.VerifiedAt)
-		// A safety backup holds data that was then replaced, so it clears no error.
+		// A safety backup is taken just before a restore or import overwrites the data,
+		// so its success does not clear the error of an earlier failed backup.
 		superseded = superseded || r.Kind != api.BackupSafety
 	}
 	if verified.Verification.State == api.BackupFailed {

@@ -9,7 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxRecovered limits the records that one node's reports can create.
+// maxRecovered limits how many backup records the server creates for one node when
+// that node reports backups that the server has no record of.
 const maxRecovered = 2000
 
 // New returns an unsaved record of a pending backup for which an off-node copy is
@@ -87,8 +88,11 @@ func RecordEvent(tx *store.Tx, r Record, kind, detail string) error {
 // the report's databases. The caller must omit the backups of databases that the
 // server never created.
 //
-// A backup whose result was lost is completed, and one that has no record is
-// recorded as [api.BackupRecovered]. A deleted one is deleted from the node again.
+// A reported backup that is recorded as failed, because its command's result was
+// lost, is marked as succeeded. One that has no record is recorded as
+// [api.BackupRecovered]. One that is recorded as deleted is marked as still being on
+// the node, so that its file is deleted again.
+//
 // Reconcile returns [api.NotOwner] for a backup of a database on another active
 // node.
 func Reconcile(tx *store.Tx, nodeID string, backups []api.LocalBackup) error {
@@ -137,7 +141,7 @@ func recoverBackup(tx *store.Tx, nodeID string, b api.LocalBackup) (err error) {
 		}
 	} else {
 		subject.DatabaseID = b.Subject.DatabaseID
-		if subject.Database, err = ownDatabaseName(tx, nodeID, b.Subject); err != nil || subject.Database == "" {
+		if subject.Database, err = reportedDatabaseName(tx, nodeID, b.Subject); err != nil || subject.Database == "" {
 			return err
 		}
 	}
@@ -160,9 +164,11 @@ func wasDeployedTo(tx *store.Tx, nodeID, app string) (ok bool, err error) {
 	return ok, nil
 }
 
-// ownDatabaseName returns the name of a database that a node claims to have a
-// backup of, or "" if the claim must be ignored.
-func ownDatabaseName(tx *store.Tx, nodeID string, claimed api.Subject) (name string, err error) {
+// reportedDatabaseName returns the name of the database whose backup a node has reported.
+// If the database belongs to another node, it returns [api.NotOwner] if that node
+// is active. It returns "" if that node is inactive, or if the database is unknown
+// and another node has one of the same name. The backup must then be ignored.
+func reportedDatabaseName(tx *store.Tx, nodeID string, claimed api.Subject) (name string, err error) {
 	var owner string
 	var ownerActive, nameTaken bool
 	err = tx.QueryRow(`

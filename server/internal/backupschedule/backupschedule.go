@@ -20,7 +20,7 @@ type Schedule struct {
 	api.BackupPolicy
 	CreatedAt   int64
 	ActiveSince int64 // when the timing or the destination last changed
-	NextRunAt   int64 // stays in the past while a run is waiting
+	NextRunAt   int64 // stays in the past while a due run cannot start yet
 }
 
 // Select returns the schedules that match an SQL clause in which the table is
@@ -66,7 +66,8 @@ func Save(tx *store.Tx, s Schedule) error {
 	return nil
 }
 
-// Move reassigns all schedules of the subject from to the node of the subject to.
+// Move reassigns all schedules of a subject (the thing that is backed up) to another
+// node. from and to describe the same subject on the old and the new node.
 func Move(tx *store.Tx, from, to api.Subject) error {
 	_, err := tx.Exec(`UPDATE backup_schedules SET subject_key = $2, node_id = $3, subject = $4 WHERE subject_key = $1`,
 		backuprecord.SubjectKey(from), backuprecord.SubjectKey(to), to.NodeID, store.JSON(to))

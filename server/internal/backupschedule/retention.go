@@ -8,7 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Numbers of backups that are retained per subject regardless of schedules.
+// The numbers of safety backups (taken before a restore or import) and of failed
+// backups that are retained for each subject, such as a database or volume. Schedules
+// do not affect them.
 const (
 	KeepSafety = 5
 	KeepFailed = 10

@@ -29,8 +29,8 @@ type Bucket interface {
 	Open(ctx context.Context, name string) (content io.ReadSeekCloser, size int64, err error)
 	// Stat describes an object.
 	Stat(ctx context.Context, name string) (Object, error)
-	// Touch sets the modification time of a small object to now. A service that has
-	// its own clock uses that instead.
+	// Touch sets the modification time of a small object to now. S3 ignores now and
+	// uses its own clock.
 	Touch(ctx context.Context, name string, now time.Time) error
 	// Delete deletes an object, if it exists.
 	Delete(ctx context.Context, name string) error
@@ -39,13 +39,14 @@ type Bucket interface {
 	// List returns the objects in dir and its subdirectories, sorted by name.
 	List(ctx context.Context, dir string) ([]Object, error)
 
-	// WriteStaged durably replaces the content of a staging file from offset on, and
-	// returns the number of bytes that it stored, even on failure. A staging file is
-	// uploaded in several requests. The caller must serialize them, and record the
-	// file's size. offset must be 0, which creates the file, or that size.
+	// WriteStaged writes to a staging file, which is a file that is uploaded in several
+	// requests. It durably replaces the content from offset on, and returns the number
+	// of bytes that it stored, even on failure. The caller must serialize the writes
+	// and record the file's size. offset must be either 0, which creates the file, or
+	// the recorded size.
 	WriteStaged(ctx context.Context, name string, offset int64, content io.Reader) (int64, error)
-	// GetStaged is like Get for a staging file. A write must have begun at offset.
-	// length may be 0. Reads may also return [ErrCorrupt].
+	// GetStaged is like Get for a staging file. offset must be the offset of an
+	// earlier WriteStaged call. length may be 0. Reads may also return [ErrCorrupt].
 	GetStaged(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
 
 	// Sub returns the bucket whose root is dir.

@@ -26,7 +26,7 @@ func put(t *testing.T, b Bucket, name, content string) {
 	}
 }
 
-func describe(objects []Object) string {
+func namesAndSizes(objects []Object) string {
 	var all []string
 	for _, o := range objects {
 		all = append(all, fmt.Sprintf("%s:%d", o.Name, o.Size))
@@ -44,7 +44,7 @@ func testOpen(t *testing.T, b Bucket) {
 	if err := errors.Join(iotest.TestReader(content, []byte("0123456789")), content.Close()); err != nil {
 		t.Error(err)
 	}
-	if got, err := b.Sub("a").List(ctx, ""); describe(got) != "b/1:10" || err != nil {
+	if got, err := b.Sub("a").List(ctx, ""); namesAndSizes(got) != "b/1:10" || err != nil {
 		t.Errorf("List() = %v, %v; want b/1", got, err)
 	}
 	if err := errors.Join(b.Touch(ctx, "a/b/1", time.Now()), b.Check(ctx), b.DeleteAll(ctx, "a")); err != nil {
@@ -89,7 +89,7 @@ func testStaging(t *testing.T, b Bucket) {
 	if got, err := ReadObject(ctx, b, "object", 100); string(got) != "0123456" {
 		t.Errorf("ReadObject() = %q, %v; want 0123456", got, err)
 	}
-	if got, err := b.List(ctx, ""); describe(got) != "object:7" {
+	if got, err := b.List(ctx, ""); namesAndSizes(got) != "object:7" {
 		t.Errorf("List() = %v, %v; want only the object", got, err)
 	}
 }
@@ -108,7 +108,7 @@ func testBucket(t *testing.T, b Bucket) {
 	if err := b.Put(ctx, "a/2", strings.NewReader("short"), 10); err == nil {
 		t.Error("Put() of truncated content succeeded")
 	}
-	if got, err := b.List(ctx, "a"); describe(got) != "a/1:1 a/2:10" || err != nil {
+	if got, err := b.List(ctx, "a"); namesAndSizes(got) != "a/1:1 a/2:10" || err != nil {
 		t.Errorf("List() = %v, %v; want a/1 and a/2", got, err)
 	}
 	for _, tt := range []struct {
@@ -131,7 +131,7 @@ func testBucket(t *testing.T, b Bucket) {
 	if err := errors.Join(b.Delete(ctx, "a/2"), b.Delete(ctx, "a/2")); err != nil {
 		t.Errorf("Delete() twice = %v", err)
 	}
-	if got, err := b.List(ctx, "a"); describe(got) != "a/1:1" || err != nil {
+	if got, err := b.List(ctx, "a"); namesAndSizes(got) != "a/1:1" || err != nil {
 		t.Errorf("List() after Delete() = %v, %v; want a/1", got, err)
 	}
 }

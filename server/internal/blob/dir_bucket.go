@@ -30,8 +30,10 @@ const (
 	// dirBlockSize is how much is written between checks of the free space.
 	dirBlockSize = 256 << 10
 
-	// An object is written as NAME.RANDOM.partial. A retry or a deletion removes what
-	// a crash left behind, without a sweep that could disturb another server.
+	// An object is written as NAME.RANDOM.partial and then renamed. A partial file that
+	// a crash left behind is removed when the same object is written again or deleted.
+	// There is no periodic cleanup, which could delete a file that another server is
+	// still writing.
 	partialSuffix = ".partial"
 	// partialMaxIdle is how long a partial file must be unchanged before a retry removes
 	// it.
@@ -116,7 +118,8 @@ func removeIdle(dir string, minIdle time.Duration, match func(name string) bool)
 	return err
 }
 
-// fromStart returns a reader for the content of [Bucket.Put].
+// fromStart returns a reader that starts at offset 0 of content if content supports
+// random access. Otherwise it returns content unchanged.
 func fromStart(content io.Reader, size int64) io.Reader {
 	if at, ok := content.(io.ReaderAt); ok {
 		return io.NewSectionReader(at, 0, size)
@@ -124,7 +127,8 @@ func fromStart(content io.Reader, size int64) io.Reader {
 	return content
 }
 
-// hardLink avoids a copy if content is a whole file on the same file system.
+// hardLink creates path as a hard link to content, to avoid a copy, and reports whether
+// it succeeded. That requires content to be a whole file on the same file system.
 func hardLink(content io.Reader, size int64, path string) bool {
 	f, ok := content.(*os.File)
 	if !ok {

@@ -22,13 +22,13 @@ func must(t *testing.T, err error) {
 }
 
 func newDir(t *testing.T) blob.Dir {
-	d := blob.Dir(filepath.Join(t.TempDir(), "data[1]")) // must not be treated as a pattern
+	d := blob.Dir(filepath.Join(t.TempDir(), "data[1]")) // must not be treated as a glob pattern
 	must(t, d.Init())
 	return d
 }
 
-// write returns an uncommitted blob that contains "abc".
-func write(t *testing.T, s blob.Store) blob.Writer {
+// writeUncommitted returns an uncommitted blob that contains "abc".
+func writeUncommitted(t *testing.T, s blob.Store) blob.Writer {
 	t.Helper()
 	w, err := s.Create(t.Context(), blob.Files)
 	must(t, err)
@@ -54,7 +54,7 @@ func TestBlobLifecycle(t *testing.T) {
 			t.Errorf("List() = %v, %v; want %v", got, err, want)
 		}
 	}
-	w := write(t, d)
+	w := writeUncommitted(t, d)
 	wantList()
 	commit(t, w)
 	must(t, d.Delete(t.Context(), "other", abcDescriptor.SHA256))
@@ -80,7 +80,7 @@ func TestUncommittedBlobsAreRemoved(t *testing.T) {
 		"Close": blob.Writer.Close,
 		"Init":  func(blob.Writer) error { return d.Init() },
 	} {
-		must(t, discard(write(t, d)))
+		must(t, discard(writeUncommitted(t, d)))
 		if entries, err := os.ReadDir(filepath.Join(string(d), "files")); len(entries) > 0 || err != nil {
 			t.Errorf("directory after %s = %v, %v; want empty", name, entries, err)
 		}
@@ -91,7 +91,7 @@ func TestInitSharedRemovesOnlyAbandonedBlobs(t *testing.T) {
 	d := newDir(t)
 	abandoned, longAgo := filepath.Join(string(d), "files", "1.tmp"), time.Now().Add(-2*time.Hour)
 	must(t, errors.Join(os.WriteFile(abandoned, nil, 0o600), os.Chtimes(abandoned, longAgo, longAgo)))
-	w := write(t, d)
+	w := writeUncommitted(t, d)
 	must(t, d.InitShared())
 	commit(t, w)
 	if _, err := os.Stat(abandoned); err == nil {
@@ -101,7 +101,7 @@ func TestInitSharedRemovesOnlyAbandonedBlobs(t *testing.T) {
 
 func TestCommitRepairsCorruptBlob(t *testing.T) {
 	d := newDir(t)
-	commit(t, write(t, d))
+	commit(t, writeUncommitted(t, d))
 	path := filepath.Join(string(d), "files", abcDescriptor.SHA256)
 	for desc, corrupt := range map[string]func() error{
 		"modified":  func() error { return os.WriteFile(path, []byte("abd"), 0o600) },
@@ -113,7 +113,7 @@ func TestCommitRepairsCorruptBlob(t *testing.T) {
 		if _, err := blob.OpenVerified(t.Context(), d, blob.Files, abcDescriptor); !errors.Is(err, blob.ErrCorrupt) {
 			t.Errorf("%s: OpenVerified() = %v, want ErrCorrupt", desc, err)
 		}
-		commit(t, write(t, d))
+		commit(t, writeUncommitted(t, d))
 		content, err := blob.OpenVerified(t.Context(), d, blob.Files, abcDescriptor)
 		must(t, err)
 		content.Close()

@@ -11,9 +11,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Receive copies the body of an upload to w and describes it. It returns
-// [api.TooLarge] if the body exceeds maxSize bytes, and [api.Invalid] if it is
-// incomplete or wantSHA256 is set and does not match. Other errors come from w.
+// Receive copies the body of an upload to w and returns its SHA-256 hash and size.
+// It returns [api.TooLarge] if the body exceeds maxSize bytes, and [api.Invalid] if
+// the body is incomplete or wantSHA256 is set and does not match. Other errors come
+// from w.
 func Receive(w io.Writer, body io.Reader, maxSize int64, wantSHA256 string) (Descriptor, error) {
 	sum := sha256.New()
 	in := &errReader{r: io.LimitReader(body, maxSize+1)}

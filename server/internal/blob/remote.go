@@ -9,8 +9,9 @@ import (
 	"path"
 )
 
-// Remote is a [Store] in a [Bucket], with the same names as in a [Dir]. The name of a
-// blob is not known until it is complete, so it is first written to a local file.
+// Remote is a [Store] backed by a [Bucket]. Its object names match the file paths in a
+// [Dir]. A blob is named after its SHA-256 hash, which is not known until all data has
+// been written, so each blob is first written to a local temporary file.
 type Remote struct {
 	bucket  Bucket
 	tempDir string

@@ -32,8 +32,9 @@ const (
 	minPutRate = 64 << 10 // bytes per second
 )
 
-// S3 is a [Bucket] in Amazon S3 or a compatible service. Its methods release the
-// request's admission slot before they call the service.
+// S3 is a [Bucket] in Amazon S3 or a compatible service. Its methods call
+// [admission.Release] before they contact the service, so that a request that is
+// waiting for S3 does not count toward the server's limit on concurrent requests.
 type S3 struct {
 	client         *minio.Client
 	bucket, prefix string
@@ -47,7 +48,8 @@ type S3 struct {
 func NewS3(location, endpoint, region string) (*S3, error) {
 	rest, ok := strings.CutPrefix(location, "s3://")
 	bucket, prefix, _ := strings.Cut(rest, "/")
-	if !ok || s3utils.CheckValidBucketName(bucket) != nil { // not quoted: it may contain credentials
+	if !ok || s3utils.CheckValidBucketName(bucket) != nil {
+		// The error omits the location, which may contain credentials.
 		return nil, api.Errorf(api.Invalid, "invalid storage location: use a directory or s3://BUCKET/PREFIX")
 	}
 	u, err := url.Parse(strings.TrimSuffix(cmp.Or(endpoint, "https://s3.amazonaws.com"), "/"))

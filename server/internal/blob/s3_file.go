@@ -9,7 +9,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// stagedPartSize limits the parts of a staging file, which are buffered in memory.
+// stagedPartSize is the maximum size of each S3 object (part) in which a staging file
+// is stored. A whole part is buffered in memory. See [Bucket.WriteStaged].
 const stagedPartSize = 4 << 20
 
 // Open implements [Bucket]. The content is requested when it is read.

@@ -42,7 +42,7 @@ func (s *Service) runningTask(ctx context.Context, id string) (task, error) {
 }
 
 // updateRunning applies fn to a task that [Service.runningTask] returned, and stores
-// the result. It returns [api.NotFound] if the task has ended since.
+// the result. It returns [api.NotFound] if the task has ended in the meantime.
 func (s *Service) updateRunning(ctx context.Context, id string, fn func(*store.Tx, *task) error) error {
 	return s.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		t, err := s.lockTask(tx, id)
@@ -138,7 +138,7 @@ func (s *Service) checkNodeMayRead(ctx context.Context, t task, image string) er
 	})
 }
 
-// resolveForBuild resolves a reference to the built-in registry with the permissions
+// resolveForBuild looks up an image in the built-in registry with the permissions
 // of a build's creator. It returns [api.NotFound] if the creator may not read the
 // image.
 func (s *Service) resolveForBuild(ctx context.Context, buildID, reference string) (image string, err error) {

@@ -188,7 +188,8 @@ type Params struct {
 	CreatedBy string // see [api.Build.CreatedBy]
 	// The repositories in the built-in registry whose images may serve as base images.
 	Access registry.Access
-	// Opaque data, stored encrypted until the build ends. See [Service.Request].
+	// The encoded deploy request, which this package does not interpret. It is stored
+	// encrypted until the build ends. See [Service.Request].
 	Request []byte
 	// IDs of the uploads to retain until the build ends.
 	Files    []string
@@ -217,7 +218,7 @@ func (s *Service) Create(tx *store.Tx, p Params) (id string, err error) {
 	return id, event.Record(tx, api.Event{Kind: "build_created", App: p.App, Subject: id})
 }
 
-// Request returns the opaque request of a build, or [ErrEnded].
+// Request returns the encoded deploy request of a build, or [ErrEnded].
 func (s *Service) Request(tx *store.Tx, id string) ([]byte, error) {
 	request, err := s.cfg.Vault.Get(tx, vaultID(id))
 	if errors.Is(err, vault.ErrNotFound) {
@@ -226,8 +227,9 @@ func (s *Service) Request(tx *store.Tx, id string) ([]byte, error) {
 	return request, err
 }
 
-// SetRequest replaces the request of a build, and retains more uploads until it
-// ends. It returns [api.NotFound] if an upload does not exist.
+// SetRequest replaces the deploy request of a build, and adds files to the uploads
+// that are retained until the build ends. It returns [api.NotFound] if an upload does
+// not exist.
 func (s *Service) SetRequest(tx *store.Tx, id string, request []byte, files []string) error {
 	if _, err := s.lock(tx, id); err != nil {
 		return err
@@ -264,8 +266,9 @@ func mergeWarnings(all, more []string) []string {
 	return all
 }
 
-// Succeed ends a build that has created a revision in tx. It returns [ErrEnded] if
-// the build was canceled, and tx must then be rolled back.
+// Succeed marks a build as succeeded. Call it in the transaction that creates the
+// build's app revision. It returns [ErrEnded] if the build was canceled, and tx must
+// then be rolled back.
 func (s *Service) Succeed(tx *store.Tx, id string, revision int64, rolloutID string) error {
 	r, err := s.lock(tx, id)
 	if err != nil {
@@ -368,7 +371,8 @@ type Total struct {
 	Duration time.Duration // from creation to end
 }
 
-// Totals returns the builds that this server process has ended, by final state.
+// Totals returns the count and total duration of the builds that this server process
+// has ended, by final state.
 func (s *Service) Totals() map[api.BuildState]Total {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -29,13 +29,13 @@ func TestBuildForTwoPlatforms(t *testing.T) {
 		amd64.Input.Settings.Args = map[string]string{"TOKEN": "hunter2"}
 		arm64 := amd64
 		arm64.Platform = "linux/arm64"
-		id := f.start("shop", amd64, arm64)
+		id := f.startBuild("shop", amd64, arm64)
 		if n := f.Count(t, `FROM commands WHERE payload NOT LIKE '%hunter2%'`); n != 1 {
-			t.Fatalf("got %d commands without the build argument, want 1 for the only slot", n)
+			t.Fatalf("got %d commands without the build argument, want 1 because the builder runs one task at a time", n)
 		}
 
-		first := f.accept(f.builder)
-		f.want(id, api.BuildRunning, "service web (linux/arm64): waiting for a builder: node builder is at its limit")
+		first := f.ackBuildCommand(f.builder)
+		f.wantBuild(id, api.BuildRunning, "service web (linux/arm64): waiting for a builder: node builder is at its limit")
 		if in := must(first.OpenInput(first.secrets)); in.Settings.Args["TOKEN"] != "hunter2" || in.Salt == "" {
 			t.Errorf("OpenInput() = %+v, want the argument and a salt", in)
 		}
@@ -46,7 +46,7 @@ func TestBuildForTwoPlatforms(t *testing.T) {
 		servertest.WantCode(t, "pushing an image for another platform", err, api.Invalid)
 		first.finish("a")
 		f.reconcile()
-		f.accept(f.builder).finish("b")
+		f.ackBuildCommand(f.builder).finish("b")
 
 		image := must(f.Builds.Images(t.Context(), id))["web"]
 		if got := must(f.Registry.Resolve(t.Context(), image, registry.Access{})).Platforms; len(got) != 2 {
@@ -58,7 +58,7 @@ func TestBuildForTwoPlatforms(t *testing.T) {
 			}
 			return f.Builds.Succeed(tx, id, 4, "rol_1")
 		})
-		if b := f.want(id, api.BuildSucceeded, ""); b.Revision != 4 || b.Tasks[1].Strategy != api.StrategyDockerfile {
+		if b := f.wantBuild(id, api.BuildSucceeded, ""); b.Revision != 4 || b.Tasks[1].Strategy != api.StrategyDockerfile {
 			t.Errorf("build = %+v, want revision 4 and the reported strategy", b)
 		}
 		left := f.Count(t, `FROM vault WHERE id LIKE 'build/%'`) + f.Count(t, `FROM build_files`) + f.reconcile()
@@ -80,8 +80,8 @@ func TestBuilderSettings(t *testing.T) {
 		}
 
 		f.configure(f.builder, api.BuilderSettings{Enabled: true, MemBytes: 1 << 30})
-		f.start("shop", f.task("source"))
-		if got := f.accept(f.builder).MemBytes; got != 1<<30 {
+		f.startBuild("shop", f.task("source"))
+		if got := f.ackBuildCommand(f.builder).MemBytes; got != 1<<30 {
 			t.Errorf("memory limit = %d, want the configured 1 GiB", got)
 		}
 		builders := must(f.Builds.ListBuilders(admin, api.ListBuildersRequest{})).Items
@@ -94,8 +94,8 @@ func TestBuilderSettings(t *testing.T) {
 func TestOnlyTheRunningNodeHasAccess(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		task := f.task("source")
-		id := f.start("shop", task)
-		j := f.accept(f.builder)
+		id := f.startBuild("shop", task)
+		j := f.ackBuildCommand(f.builder)
 		wantDenied := func(j job) {
 			t.Helper()
 			ctx := j.agent.Context(t.Context())
@@ -137,15 +137,15 @@ func TestFailureCancelsTheOtherTasks(t *testing.T) {
 		f.configure(f.builder, api.BuilderSettings{Enabled: true, MaxConcurrent: 3})
 		web, worker, cron := f.task("a"), f.task("b"), f.task("c")
 		worker.Service, cron.Service = "worker", "cron"
-		id := f.start("shop", web, worker, cron)
-		failing, running, unacked := f.accept(f.builder), f.accept(f.builder), f.pending(f.builder)
+		id := f.startBuild("shop", web, worker, cron)
+		failing, running, unacked := f.ackBuildCommand(f.builder), f.ackBuildCommand(f.builder), f.nextCommand(f.builder)
 		if failing.Slot == running.Slot || running.log(0, "unrelated") {
 			t.Fatalf("the tasks have slots %d and %d, or the second was canceled", failing.Slot, running.Slot)
 		}
 		failing.log(0, "compiling", "\x1b[31merror\x00")
 		failing.report(api.Result{Status: api.OutcomeFailed, Error: "RUN make TOKEN=x failed"})
 
-		b := f.want(id, api.BuildFailed, "the build failed on node builder: RUN make TOKEN=x failed")
+		b := f.wantBuild(id, api.BuildFailed, "the build failed on node builder: RUN make TOKEN=x failed")
 		if got := b.Tasks[0].FailureLog; len(got) != 3 || !slices.Equal(got[1:], []string{"compiling", "error"}) {
 			t.Errorf("FailureLog = %q, want the task's own lines", got)
 		}
@@ -154,7 +154,7 @@ func TestFailureCancelsTheOtherTasks(t *testing.T) {
 		}
 		servertest.WantCode(t, "Ack() of the third task", f.builder.Ack(t, unacked.ID), api.CommandCanceled)
 		running.report(api.Result{Status: api.OutcomeFailed, Error: "canceled"})
-		if got := f.want(id, api.BuildFailed, "TOKEN").Tasks[1].State; got != api.BuildCanceled {
+		if got := f.wantBuild(id, api.BuildFailed, "TOKEN").Tasks[1].State; got != api.BuildCanceled {
 			t.Errorf("the second task is %s, want canceled", got)
 		}
 
@@ -170,10 +170,10 @@ func TestFailureCancelsTheOtherTasks(t *testing.T) {
 
 func TestNewBuildSupersedesTheOldOne(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		old := f.start("shop", f.task("a"))
-		withdrawn := f.pending(f.builder)
-		next := f.start("shop", f.task("b"))
-		f.want(old, api.BuildCanceled, next)
+		old := f.startBuild("shop", f.task("a"))
+		withdrawn := f.nextCommand(f.builder)
+		next := f.startBuild("shop", f.task("b"))
+		f.wantBuild(old, api.BuildCanceled, next)
 		if got := f.CommandStatus(t, withdrawn.ID).State; got != api.Canceled {
 			t.Errorf("the old command is %s, want canceled", got)
 		}
@@ -181,8 +181,8 @@ func TestNewBuildSupersedesTheOldOne(t *testing.T) {
 		if !errors.Is(err, build.ErrEnded) {
 			t.Errorf("Succeed() of a canceled build = %v, want ErrEnded", err)
 		}
-		f.accept(f.builder)
-		f.want(next, api.BuildRunning, "")
+		f.ackBuildCommand(f.builder)
+		f.wantBuild(next, api.BuildRunning, "")
 	})
 }
 
@@ -200,22 +200,22 @@ func TestAbnormalEndFreesTheBuilder(t *testing.T) {
 				must(j.push(j.Platform, "b"))
 				j.report(servertest.Succeeded(t, api.BuildResult{Digest: digest}))
 			}},
-			{"timed out after 30m", func(job) { f.reconcile(); f.after(33*time.Minute, f.builder) }},
-			{"has been offline for 5m", func(job) { f.after(6 * time.Minute); f.heartbeat(f.builder) }},
+			{"timed out after 30m", func(job) { f.reconcile(); f.advanceAndReconcile(33*time.Minute, f.builder) }},
+			{"has been offline for 5m", func(job) { f.advanceAndReconcile(6 * time.Minute); f.heartbeat(f.builder) }},
 			{"the server was restored", func(job) { f.update(build.CancelAfterRestore) }},
 			{"interrupted on node builder", func(job) {
 				must(f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: f.builder.ID}))
 			}},
 		} {
-			id := f.start("shop", f.task("source"))
-			tt.fault(f.accept(f.builder))
+			id := f.startBuild("shop", f.task("source"))
+			tt.fault(f.ackBuildCommand(f.builder))
 			if strings.Contains(tt.want, "restored") {
-				f.want(id, api.BuildCanceled, tt.want)
+				f.wantBuild(id, api.BuildCanceled, tt.want)
 			} else {
-				f.want(id, api.BuildFailed, tt.want)
+				f.wantBuild(id, api.BuildFailed, tt.want)
 			}
 		}
-		f.want(f.start("shop", f.task("source")), api.BuildFailed, "beckon node builder enable")
+		f.wantBuild(f.startBuild("shop", f.task("source")), api.BuildFailed, "beckon node builder enable")
 		f.Clock.Advance(api.TombstoneTTL)
 		must(0, f.Enroll.Purge(t.Context()))
 		if n := f.Count(t, `FROM nodes`) + f.Count(t, `FROM build_tasks WHERE node_id <> ''`); n > 0 {
@@ -226,15 +226,15 @@ func TestAbnormalEndFreesTheBuilder(t *testing.T) {
 
 func TestServerRestartDoesNotFailARunningTask(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		id := f.start("shop", f.task("source"))
-		j := f.accept(f.builder)
+		id := f.startBuild("shop", f.task("source"))
+		j := f.ackBuildCommand(f.builder)
 		f.FlushAndSweep(t)
 		f.Clock.Advance(time.Hour) // longer than the task's timeout
 		f.Fleet = f.Restarted()
 		j.agent = j.agent.WithServer(f.Fleet)
 		f.reconcile()
-		f.after(time.Minute)
-		if image := j.finish("a"); f.want(id, api.BuildRunning, "").Tasks[0].Image != image {
+		f.advanceAndReconcile(time.Minute)
+		if image := j.finish("a"); f.wantBuild(id, api.BuildRunning, "").Tasks[0].Image != image {
 			t.Errorf("the task does not have the image %s", image)
 		}
 	})
@@ -242,35 +242,35 @@ func TestServerRestartDoesNotFailARunningTask(t *testing.T) {
 
 func TestTaskWaitsForAnOfflineBuilder(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		id := f.start("shop", f.task("source"))
-		f.after(2 * time.Minute) // withdraws the command
+		id := f.startBuild("shop", f.task("source"))
+		f.advanceAndReconcile(2 * time.Minute) // withdraws the command
 		f.reconcile()
-		f.want(id, api.BuildQueued, "node builder is offline")
-		f.after(9*time.Minute, f.builder)
-		f.accept(f.builder).finish("a")
+		f.wantBuild(id, api.BuildQueued, "node builder is offline")
+		f.advanceAndReconcile(9*time.Minute, f.builder)
+		f.ackBuildCommand(f.builder).finish("a")
 
-		f.after(2 * time.Minute)
-		id = f.start("shop", f.task("changed"))
-		f.after(9 * time.Minute)
-		f.want(id, api.BuildQueued, "node builder is offline")
-		f.after(time.Minute)
-		f.want(id, api.BuildFailed, "no builder became available within 10m")
+		f.advanceAndReconcile(2 * time.Minute)
+		id = f.startBuild("shop", f.task("changed"))
+		f.advanceAndReconcile(9 * time.Minute)
+		f.wantBuild(id, api.BuildQueued, "node builder is offline")
+		f.advanceAndReconcile(time.Minute)
+		f.wantBuild(id, api.BuildFailed, "no builder became available within 10m")
 	})
 }
 
-func TestReuse(t *testing.T) {
+func TestImageIsReusedOnlyForUnchangedInputs(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		wantReused := func(app string, task build.Task, image string) {
 			t.Helper()
-			got := f.want(f.start(app, task), api.BuildRunning, "").Tasks[0]
+			got := f.wantBuild(f.startBuild(app, task), api.BuildRunning, "").Tasks[0]
 			if !got.Reused || got.Image != image {
 				t.Fatalf("task = %+v, want it to reuse %s", got, image)
 			}
 		}
 		rebuild := func(app string, task build.Task, content string) string {
 			t.Helper()
-			f.start(app, task)
-			return f.accept(f.builder).finish(content)
+			f.startBuild(app, task)
+			return f.ackBuildCommand(f.builder).finish(content)
 		}
 		task := f.task("source")
 		image := rebuild("shop", task, "a")
@@ -287,16 +287,16 @@ func TestReuse(t *testing.T) {
 		image = rebuild("shop", changed, "fresh")
 		wantReused("shop", task, image)
 
-		f.start("shop") // releases the image
+		f.startBuild("shop") // releases the image
 		must(f.Registry.Prune(servertest.Admin(t), api.PruneImagesRequest{All: true}))
 		rebuild("shop", task, "after garbage collection")
 
 		// A registry that cannot be read does not leave the task queued.
 		must(0, os.RemoveAll(f.Config.RegistryStorage.String()))
 		must(0, os.WriteFile(f.Config.RegistryStorage.String(), nil, 0o600))
-		id := f.start("shop", task)
-		f.accept(f.builder)
-		f.want(id, api.BuildRunning, "")
+		id := f.startBuild("shop", task)
+		f.ackBuildCommand(f.builder)
+		f.wantBuild(id, api.BuildRunning, "")
 	})
 }
 
@@ -315,8 +315,8 @@ func TestBaseImages(t *testing.T) {
 			return images
 		}
 		own, foreign, task := putBase("shop/base"), putBase("blog/base"), f.task("source")
-		f.start("shop", task)
-		j, ctx := f.accept(f.builder), f.builder.Context(t.Context())
+		f.startBuild("shop", task)
+		j, ctx := f.ackBuildCommand(f.builder), f.builder.Context(t.Context())
 		_, err := f.Builds.ResolveBaseImage(ctx, api.ResolveBaseImageRequest{Task: j.TaskID, Image: foreign})
 		servertest.WantCode(t, "resolving another app's image", err, api.NotFound)
 		res := must(f.Builds.ResolveBaseImage(ctx, api.ResolveBaseImageRequest{Task: j.TaskID, Image: own}))
@@ -327,15 +327,18 @@ func TestBaseImages(t *testing.T) {
 		if got := nodeImages(); len(got) > 0 {
 			t.Errorf("after the task, the node may read %v", got)
 		}
-		if !f.want(f.start("shop", task), api.BuildRunning, "").Tasks[0].Reused {
+		if !f.wantBuild(f.startBuild("shop", task), api.BuildRunning, "").Tasks[0].Reused {
 			t.Error("the image was not reused although its base image is unchanged")
 		}
 		// Simulate a base image that has changed since the earlier build.
 		f.Exec(t, `UPDATE build_tasks SET base_images = $1`, fmt.Sprintf(`{%q: %q}`, own, foreign))
-		f.want(f.start("shop", task), api.BuildQueued, "waiting for node builder")
+		f.wantBuild(f.startBuild("shop", task), api.BuildQueued, "waiting for node builder")
 	})
 }
 
+// The node that an app is placed on may build the app's image without being enabled
+// as a builder. Unlike a builder, it does not receive every registry login, and the
+// image is not reused for other nodes.
 func TestOwnNodeIsTrustedLessThanBuilder(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		for _, host := range []string{"docker.io", "named.test", "private.test"} {
@@ -355,20 +358,20 @@ func TestOwnNodeIsTrustedLessThanBuilder(t *testing.T) {
 		servertest.WantCode(t, "Check() without a builder", err, api.InvalidState)
 
 		task.OwnNode = own.ID
-		f.start("shop", task)
-		j := f.accept(own)
+		f.startBuild("shop", task)
+		j := f.ackBuildCommand(own)
 		if got := hosts(j); !slices.Equal(got, []string{"docker.io", "named.test"}) {
 			t.Errorf("the app's own node got logins for %v", got)
 		}
 		j.finish("a")
-		if !f.want(f.start("shop", task), api.BuildRunning, "").Tasks[0].Reused {
+		if !f.wantBuild(f.startBuild("shop", task), api.BuildRunning, "").Tasks[0].Reused {
 			t.Error("the image was not reused for the node that built it")
 		}
 
 		f.configure(f.builder, api.BuilderSettings{Enabled: true})
 		task.OwnNode = "" // the app now runs on several nodes, so a builder must build it
-		f.start("shop", task)
-		if got := hosts(f.accept(f.builder)); len(got) != 3 {
+		f.startBuild("shop", task)
+		if got := hosts(f.ackBuildCommand(f.builder)); len(got) != 3 {
 			t.Errorf("the builder got logins for %v, want all", got)
 		}
 	})
@@ -376,7 +379,7 @@ func TestOwnNodeIsTrustedLessThanBuilder(t *testing.T) {
 
 func TestLog(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		id := f.start("shop", f.task("source"))
+		id := f.startBuild("shop", f.task("source"))
 		read := func(req api.BuildLogRequest) (res api.BuildLog, lines []string) {
 			req.ID = id
 			res = must(f.Builds.GetLog(servertest.Admin(t), req))
@@ -385,7 +388,7 @@ func TestLog(t *testing.T) {
 			}
 			return res, lines
 		}
-		j := f.accept(f.builder)
+		j := f.ackBuildCommand(f.builder)
 		j.log(0, "a", "b")
 		j.log(0, "a", "b", "c") // a retry
 		res, lines := read(api.BuildLogRequest{After: 1})
@@ -424,8 +427,8 @@ func TestLogAcrossServers(t *testing.T) {
 	f := &fixture{Fleet: a, t: t}
 	f.builder = f.join("builder")
 	f.configure(f.builder, api.BuilderSettings{Enabled: true})
-	id := f.start("shop", f.task("source"))
-	onA := f.accept(f.builder)
+	id := f.startBuild("shop", f.task("source"))
+	onA := f.ackBuildCommand(f.builder)
 	onB := onA
 	onB.agent = f.builder.WithServer(b)
 	req := api.BuildLogRequest{ID: id}
@@ -456,7 +459,7 @@ func TestLogAcrossServers(t *testing.T) {
 	}
 }
 
-func TestRetentionAndAlert(t *testing.T) {
+func TestBuildRetentionAndFailureAlert(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		deploy := func() {
 			f.Clock.Advance(time.Second)
@@ -465,7 +468,7 @@ func TestRetentionAndAlert(t *testing.T) {
 		}
 		firing := func() int {
 			for range 2 { // alerts are debounced
-				f.after(2 * time.Minute)
+				f.advanceAndReconcile(2 * time.Minute)
 				must(0, f.Alerts.Evaluate(t.Context()))
 			}
 			return f.Count(t, `FROM alerts WHERE kind = 'build_failed' AND resolved_at = 0`)
@@ -540,14 +543,14 @@ func TestMirrorTask(t *testing.T) {
 		id := create("missing") // cancels the first copy
 		<-aborted
 		must(f.Builds.Await(t.Context(), id, time.Minute))
-		f.want(id, api.BuildFailed, "HTTP 404")
+		f.wantBuild(id, api.BuildFailed, "HTTP 404")
 
 		id = create("1")
 		<-hanging
 		stop()
 		<-aborted
 		proceed.Store(true)
-		f.want(id, api.BuildRunning, "")
+		f.wantBuild(id, api.BuildRunning, "")
 		defer serve()() // the same server becomes the leader again
 		var images map[string]string
 		must(0, f.Hub.WaitWhile(t.Context(), time.Minute, []string{build.Topic}, func() (bool, error) {

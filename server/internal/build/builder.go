@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// loadBuilder returns a node's settings, with the default concurrency filled in, and
-// the numbers of the build slots in use. Each unfinished task occupies one.
+// loadBuilder returns a node's builder settings, with the default concurrency filled
+// in, and the slot number of each unfinished build task on the node.
 func loadBuilder(tx *store.Tx, nodeID string) (settings api.BuilderSettings, slots []int, err error) {
 	err = tx.QueryRow(`SELECT settings FROM builders WHERE node_id = $1`, nodeID).Scan(store.JSON(&settings))
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {

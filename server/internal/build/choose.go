@@ -41,9 +41,9 @@ type choice struct {
 }
 
 // choose selects the node for a task. It prefers the node with the ID lastNode, which
-// has the service's layers in its cache, and otherwise the least loaded one. The app's
-// own node builds only if no enabled builder is ready or busy, because builds can
-// starve the apps on a node that was not meant for them.
+// has the service's layers in its cache, and otherwise the least loaded one. The node
+// that the app is placed on need not be enabled as a builder, but is then chosen only if
+// no enabled builder is ready or busy, because a build can starve the node's apps.
 func choose(t taskSpec, lastNode string, candidates []candidate) choice {
 	if len(candidates) == 0 {
 		return choice{verdict: impossible, reason: "no node is enabled as a builder, and the app is not placed on " +

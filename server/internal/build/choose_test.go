@@ -8,6 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/scheduler"
 )
 
+// TestChoose checks which node is selected to run a build. The app is placed on the
+// node named "own", and the node named "last" has the build cache.
 func TestChoose(t *testing.T) {
 	t.Parallel()
 	type edit = func(*candidate)

@@ -103,8 +103,10 @@ func (s *Service) CommandSecrets(tx *store.Tx, c command.Command) (*api.CommandS
 		return nil, err
 	}
 	if !t.onBuilder {
-		// The server does not read the Dockerfile, so it cannot determine which logins a build
-		// needs. Only nodes that an admin has enabled are trusted with all of them.
+		// The server does not read the Dockerfile, so it cannot determine which registry
+		// logins a build needs. A node that an admin has enabled as a builder gets all of
+		// them. Any other node gets only the logins for Docker Hub and for the registries
+		// that appear in the task's input.
 		logins = slices.DeleteFunc(logins, func(l api.RegistryCredential) bool {
 			return l.Host != "docker.io" && !bytes.Contains(input, []byte(l.Host+"/"))
 		})

@@ -20,7 +20,8 @@ import (
 
 const manifestType = "application/vnd.oci.image.manifest.v1+json"
 
-// fixture is a server with one enabled builder. Tests step the queue themselves.
+// fixture is a server with one enabled builder. The build queue does not run in the
+// background; tests call reconcile to advance it.
 type fixture struct {
 	*servertest.Fleet
 	t       *testing.T
@@ -69,8 +70,9 @@ func (f *fixture) update(fn func(*store.Tx) error) {
 
 func (f *fixture) reconcile() (active int) { return must(f.BuildQueue.Reconcile(f.t.Context())) }
 
-// after advances the clock and runs the queue, with heartbeats from the given agents.
-func (f *fixture) after(d time.Duration, online ...*servertest.Agent) {
+// advanceAndReconcile advances the clock, sends a heartbeat from each of the given
+// agents and runs the queue.
+func (f *fixture) advanceAndReconcile(d time.Duration, online ...*servertest.Agent) {
 	// Advance in small steps, because the server treats a clock jump as its own downtime.
 	for ; d > 0; d -= api.HeartbeatInterval {
 		f.Clock.Advance(api.HeartbeatInterval)
@@ -91,8 +93,9 @@ func (f *fixture) task(source string) build.Task {
 	}
 }
 
-// start creates a build that may use only its own app's images, and runs the queue.
-func (f *fixture) start(app string, tasks ...build.Task) (id string) {
+// startBuild creates a build that may use only its own app's images, and runs the
+// queue.
+func (f *fixture) startBuild(app string, tasks ...build.Task) (id string) {
 	f.t.Helper()
 	f.update(func(tx *store.Tx) (err error) {
 		id, err = f.Builds.Create(tx, build.Params{
@@ -107,8 +110,8 @@ func (f *fixture) start(app string, tasks ...build.Task) (id string) {
 	return id
 }
 
-// want checks the state of a build and a part of its message.
-func (f *fixture) want(id string, state api.BuildState, message string) api.Build {
+// wantBuild checks the state of a build and a part of its message.
+func (f *fixture) wantBuild(id string, state api.BuildState, message string) api.Build {
 	f.t.Helper()
 	b := must(f.Builds.Get(servertest.Admin(f.t), api.BuildRequest{ID: id}))
 	if b.State != state || !strings.Contains(b.Message, message) {
@@ -126,8 +129,8 @@ type job struct {
 	secrets   api.CommandSecrets
 }
 
-// pending returns the oldest command that an agent has not acknowledged.
-func (f *fixture) pending(a *servertest.Agent) (c api.Command) {
+// nextCommand returns the oldest command that an agent has not acknowledged.
+func (f *fixture) nextCommand(a *servertest.Agent) (c api.Command) {
 	f.t.Helper()
 	commands := a.Fetch(f.t).Commands
 	if len(commands) == 0 {
@@ -139,9 +142,9 @@ func (f *fixture) pending(a *servertest.Agent) (c api.Command) {
 	return c
 }
 
-func (f *fixture) accept(a *servertest.Agent) job {
+func (f *fixture) ackBuildCommand(a *servertest.Agent) job {
 	f.t.Helper()
-	c := f.pending(a)
+	c := f.nextCommand(a)
 	j := job{f: f, agent: a, commandID: c.ID, secrets: a.AckSecrets(f.t, c.ID)}
 	must(0, json.Unmarshal(c.Payload, &j.BuildPayload))
 	return j

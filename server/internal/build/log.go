@@ -55,8 +55,8 @@ func appendLog(tx *store.Tx, buildID, taskID string, lines ...string) error {
 	return nil
 }
 
-// Log appends lines about the whole build to its log, unless it has ended. It uses its
-// own transaction, and reports a failure only in the server's log.
+// Log appends lines about the whole build to its log, unless the build has ended.
+// Log uses its own transaction, and reports a failure only in the server's log.
 func (s *Service) Log(ctx context.Context, id string, lines ...string) {
 	s.logTask(ctx, id, "", lines...)
 }

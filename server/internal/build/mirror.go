@@ -41,8 +41,8 @@ func (q *Queue) startCopy(ctx context.Context, t task) error {
 	return nil
 }
 
-// copyImage runs a mirror task and stores its outcome. ctx is canceled if the task
-// ends first or the server stops.
+// copyImage runs a mirror task and stores its outcome. ctx is canceled if the server
+// stops, or if the task ends before the copy does, as when its build is canceled.
 func (q *Queue) copyImage(ctx context.Context, t task) {
 	copyCtx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()

@@ -21,7 +21,8 @@ func findForOperator(tx *store.Tx, id string) (Record, error) {
 }
 
 // Load returns a build for the operator in tx.CallerContext. It includes the builders'
-// output and errors only with the deploy scope, because they can show build arguments.
+// output and errors only if the operator's token has the deploy scope, because that text
+// can reveal build arguments.
 func (s *Service) Load(tx *store.Tx, id string) (api.Build, error) {
 	r, err := findForOperator(tx, id)
 	if err != nil {

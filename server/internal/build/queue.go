@@ -20,7 +20,7 @@ const (
 	// maxUnavailable is how long a task waits while none of its builders is online and
 	// healthy.
 	maxUnavailable = 10 * time.Minute
-	// maxQueued is how long a task waits for a free slot.
+	// maxQueued is how long a task waits while all of its builders are busy.
 	maxQueued = api.MaxBuildTimeout
 	// maxOffline is how long the node of a running task may send no heartbeats.
 	maxOffline = 5 * time.Minute
@@ -29,7 +29,9 @@ const (
 	timeoutGrace = 2 * time.Minute
 )
 
-// Queue starts tasks and ends those that are stuck. It is safe for concurrent use.
+// Queue starts build tasks and fails those that are stuck. A task either builds one
+// image on a builder node or mirrors (copies) one into the built-in registry. Queue is
+// safe for concurrent use.
 type Queue struct {
 	cfg      Config
 	builds   *Service
@@ -89,7 +91,7 @@ func (q *Queue) Run(ctx context.Context, interval time.Duration) {
 func (q *Queue) reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.dropEnded(nil)
+	q.pruneInactiveTasks(nil)
 	q.copying.Wait()
 }
 
@@ -108,7 +110,7 @@ func (q *Queue) Reconcile(ctx context.Context) (active int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	q.dropEnded(tasks)
+	q.pruneInactiveTasks(tasks)
 	for _, t := range tasks {
 		if _, ok := q.firstSeen[t.id]; !ok {
 			q.firstSeen[t.id] = now
@@ -120,8 +122,8 @@ func (q *Queue) Reconcile(ctx context.Context) (active int, err error) {
 	return len(tasks), err
 }
 
-// dropEnded stops the mirroring and timers of the tasks that are no longer active.
-func (q *Queue) dropEnded(active []task) {
+// pruneInactiveTasks stops the mirroring and timers of the tasks that are no longer active.
+func (q *Queue) pruneInactiveTasks(active []task) {
 	ended := func(id string, _ time.Time) bool {
 		return !slices.ContainsFunc(active, func(t task) bool { return t.id == id })
 	}
@@ -184,8 +186,8 @@ func (q *Queue) setWaiting(ctx context.Context, t task, message string) error {
 }
 
 // releaseCommand detaches the command from a task that ended before its command did.
-// A command that was not acknowledged is withdrawn. Otherwise, the response to the
-// agent's next log request cancels the build.
+// If the agent has not acknowledged the command, it is canceled. Otherwise, the server
+// tells the agent to stop the build when the agent next uploads build logs.
 func (q *Queue) releaseCommand(ctx context.Context, t task) error {
 	return q.cfg.Store.Update(ctx, func(tx *store.Tx) error {
 		detached, err := tx.ExecAffected(`UPDATE build_tasks SET command_id = '' WHERE id = $1 AND command_id = $2`,
@@ -298,16 +300,18 @@ func (q *Queue) dispatch(ctx context.Context, t task, c candidate) error {
 	})
 }
 
-// reuse ends a task with the image of the latest task with the same cache key, if that
-// image still exists and its base images are unchanged. It reports whether it did.
+// reuse completes a task without building, by reusing the image of the latest task
+// with the same cache key. That image must still exist and its base images must be
+// unchanged. reuse reports whether it reused an image.
 func (q *Queue) reuse(ctx context.Context, t task) (bool, error) {
 	if t.cacheKey == "" || t.Rebuild {
 		return false, nil
 	}
 	var earlier task
 	err := q.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		// An image must come from a node that is trusted to build it. An image that an app's
-		// own node built must not be deployed to other nodes.
+		// An image must come from a node that is trusted to build it. The node that an app
+		// is placed on (OwnNode) may build the app's image without being a builder, but
+		// such an image must not be deployed to other nodes.
 		earlier, err = firstTask(tx, `
 			WHERE b.app = $1 AND t.service = $2 AND t.input_key = $3 AND t.state = 'succeeded'
 				AND (t.node_id = '' OR n.status = 'active' AND (t.on_builder OR t.node_id = $4))

@@ -57,8 +57,9 @@ func (s *Service) DeleteApp(tx *store.Tx, app string) error {
 	return nil
 }
 
-// PurgeNode detaches a removed node's tasks or, once it has none, deletes its builder
-// settings. It reports whether it changed anything.
+// PurgeNode clears the references to a removed node from build tasks. If there are
+// none, it deletes the node's builder settings instead. It reports whether it changed
+// anything.
 func PurgeNode(tx *store.Tx, nodeID string) (changed bool, err error) {
 	changed, err = tx.ExecAffected(`UPDATE build_tasks SET node_id = '', input_key = '' WHERE node_id = $1`, nodeID)
 	if err != nil || changed {
@@ -80,8 +81,8 @@ func retainFile(tx *store.Tx, buildID, fileID string) error {
 	return nil
 }
 
-// Consumers lists the uploads and images that builds use, for packages file and
-// registry.
+// Consumers reports to the file and registry packages which uploaded files and images
+// builds are using.
 type Consumers struct{}
 
 // FileConsumers returns the names of the apps whose unfinished build needs a file.
@@ -90,7 +91,8 @@ func (Consumers) FileConsumers(tx *store.Tx, fileID string) ([]string, error) {
 		SELECT b.app FROM build_files f JOIN builds b ON b.id = f.build_id WHERE f.file_id = $1`, fileID)
 }
 
-// NodeNeedsFile reports whether a file is the context of a task that the node runs.
+// NodeNeedsFile reports whether a file is the build context of a task that is running
+// on the node.
 func (Consumers) NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error) {
 	tasks, err := runningOn(tx, nodeID)
 	return slices.ContainsFunc(tasks, func(t task) bool { return t.Context.FileID == fileID }), err

@@ -27,8 +27,8 @@ type Task struct {
 	Context  api.Archive
 	Input    api.BuildInput // Salt is ignored; [Service.AddTasks] generates it
 	Timeout  time.Duration  // 0 means [api.DefaultBuildTimeout]
-	// ID of the node that the app's placement names, which may build the image even
-	// if it is not enabled as a builder. It may be empty.
+	// ID of the node that the app is placed on by name, or "" if there is none. That
+	// node may build the image even if it is not enabled as a builder.
 	OwnNode string
 	Trace   trace.Context // of the request that started the build
 
@@ -67,7 +67,8 @@ func (t Task) spec() taskSpec {
 }
 
 // task is a row of build_tasks. A build task is queued until its node acknowledges
-// the command, and holds a slot from its assignment to a node until it ends.
+// the command. From its assignment to a node until it ends, it occupies one of the
+// node's numbered build slots, which limit the number of concurrent builds.
 type task struct {
 	taskSpec
 	id, buildID, app, service string
@@ -122,7 +123,8 @@ func firstTask(tx *store.Tx, clause string, args ...any) (task, error) {
 	return found[0], nil
 }
 
-// lockTask returns an unfinished task, or [ErrEnded]. See [Service.lock].
+// lockTask locks a task's build with [Service.lock] and returns the task. It returns
+// [ErrEnded] if the task has ended.
 func (s *Service) lockTask(tx *store.Tx, id string) (task, error) {
 	t, err := firstTask(tx, `WHERE t.id = $1 AND t.ended_at = 0`, id)
 	if err == nil {

@@ -64,11 +64,11 @@ type Bus struct {
 	connected  bool
 	queue      []Message
 	queueBytes int
-	dropped    bool   // the other servers must resynchronize
-	next       *batch // the batch that will carry queue, if anyone waits for it
+	dropped    bool   // messages were lost, so the other servers must resynchronize
+	next       *batch // the round trip that will send queue; nil unless a Sync call is waiting
 
 	prepared     uint64                  // number of calls to Prepare
-	transactions map[string]*transaction // by the sender field of their frames
+	transactions map[string]*transaction // by the sender ID that Prepare gave them
 }
 
 // batch is one round trip through the database.

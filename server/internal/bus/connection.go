@@ -88,9 +88,10 @@ func (b *Bus) Run(ctx context.Context, log *slog.Logger) {
 	stopFallback()
 }
 
-// startFallback replaces the session until stop is called. It calls each handler's
-// Poll function. It also sends messages through the pool, because the other servers
-// cannot detect that this server is disconnected.
+// startFallback starts the loop that runs while the bus has no session, until stop is
+// called. The loop calls each handler's Poll function. It also sends messages through
+// the connection pool, because the other servers cannot detect that this server is
+// disconnected.
 func (b *Bus) startFallback(ctx context.Context) (stop func()) {
 	ctx = context.WithoutCancel(ctx) // the last messages are sent at shutdown
 	stopping, stopped := make(chan struct{}), make(chan struct{})
@@ -120,7 +121,7 @@ func (b *Bus) startFallback(ctx context.Context) (stop func()) {
 func (b *Bus) sendThroughPool(ctx context.Context) {
 	messages, waiting := b.take()
 	if len(messages) == 0 {
-		return // nobody waits while the bus is disconnected
+		return // no Sync call can be waiting while the bus is disconnected
 	}
 	ctx, cancel := context.WithTimeout(ctx, poolTimeout)
 	defer cancel()
@@ -144,7 +145,7 @@ type session struct {
 	echoes           chan struct{}
 }
 
-// connect returns a session that has received a notification.
+// connect opens a session and verifies that it can receive notifications.
 func (b *Bus) connect(ctx context.Context) (_ *session, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()

@@ -35,7 +35,8 @@ func insertSetting(tx *store.Tx) error {
 	return err
 }
 
-// expectSetting checks both kinds of cache.
+// expectSetting checks that both [store.KeyedCache] and [store.Cached] return want for
+// the setting "a".
 func expectSetting(t *testing.T, st *store.Store, want string) {
 	t.Helper()
 	if got, err := settingCache.Get(t.Context(), st, "a", loadSetting); got != want || err != nil {
@@ -50,6 +51,7 @@ func expectSetting(t *testing.T, st *store.Store, want string) {
 	}))
 }
 
+// waitUntil polls a SQL query until it returns true.
 func waitUntil(t *testing.T, st *store.Store, query string, args ...any) {
 	t.Helper()
 	for deadline, ok := time.Now().Add(20*time.Second), false; !ok; time.Sleep(5 * time.Millisecond) {
@@ -60,7 +62,7 @@ func waitUntil(t *testing.T, st *store.Store, query string, args ...any) {
 	}
 }
 
-func TestCommitThatTakesEffectAfterItsError(t *testing.T) {
+func TestCachesSeeCommitAppliedAfterConnectionError(t *testing.T) {
 	t.Parallel()
 	st, proxy := openBehindProxy(t, storetest.MigratedPostgres(t))
 	storetest.RunBus(t, st)
@@ -106,7 +108,7 @@ func TestCheckDetectsTransactionPooler(t *testing.T) {
 	}
 }
 
-func TestFrozenConnectionIsNotTrusted(t *testing.T) {
+func TestCachesAreNotStaleWhenBusConnectionFreezes(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	url := storetest.MigratedPostgres(t)

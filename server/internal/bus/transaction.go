@@ -19,8 +19,9 @@ type transaction struct {
 // Prepare is like [Bus.Encode] for a transaction that is about to commit. The caller
 // must pass the result of the commit to done.
 //
-// A commit can take effect although it returns an error, even much later. This
-// server has not acted on such a transaction, so it receives the messages too.
+// A server normally ignores its own messages. However, a commit that returns an error
+// can still take effect, even much later. The caller has then treated the transaction
+// as failed, so the bus delivers the messages to this server too.
 func (b *Bus) Prepare(messages []Message) (frames []string, done func(error)) {
 	tx := &transaction{messages: messages}
 	b.mu.Lock()

@@ -50,6 +50,7 @@ func findRunning(tx *store.Tx, ref string) (dbrecord.Record, error) {
 }
 
 // startBackup stores a new record and starts the operation that takes the backup.
+// If live is set, a volume is backed up without stopping the services that mount it.
 func (s *Service) startBackup(tx *store.Tx, r backuprecord.Record, live bool) (api.Operation, error) {
 	op := api.Operation{Kind: api.OperationBackup, Subject: r.Subject, BackupID: r.ID}
 	if err := backuprecord.Save(tx, r); err != nil {

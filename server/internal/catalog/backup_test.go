@@ -16,23 +16,23 @@ func TestBackupIsCopiedVerifiedAndDeleted(t *testing.T) {
 		if b.SHA256 != digest("v1") || b.Version != 16 || !b.OnNode || b.Copy.State != api.BackupSucceeded {
 			t.Fatalf("backup = %+v, copy = %+v; want a copied backup of v1", b, b.Copy)
 		}
-		f.succeed(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: b.ID}))
+		f.finishSuccessfully(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: b.ID}))
 		if s := f.Database(t, "orders").Backups; s.LastBackupAt == nil || s.LastCopyAt == nil ||
 			s.LastVerifiedAt == nil {
 			t.Errorf("summary = %+v, want all times set", s)
 		}
 
 		f.a.results["db.verify"] = failure("pg_restore: corrupt")
-		equal(t, "state", f.finish(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: b.ID})).State,
+		equal(t, "state", f.finishOperation(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: b.ID})).State,
 			api.OperationFailed)
-		equal(t, "backup state", f.backup(b.ID).State, api.BackupSucceeded)
+		equal(t, "backup state", f.getBackup(b.ID).State, api.BackupSucceeded)
 		contains(t, "summary error", f.Database(t, "orders").Backups.Error, "pg_restore: corrupt")
 
 		file := f.a.files[b.ID]
 		f.must(f.Backups.Delete(f.ctx, api.BackupActionRequest{ID: b.ID}))
 		f.settle()
 		f.advance(0)
-		equal(t, "files on the node and in storage", len(f.a.files)+f.copies(), 0)
+		equal(t, "files on the node and in storage", len(f.a.files)+f.countStoredCopies(), 0)
 		equal(t, "events", strings.Join(f.EventKinds(t, b.ID), " "),
 			"backup_created backup_copied backup_verified backup_verification_failed backup_deleted")
 
@@ -40,7 +40,7 @@ func TestBackupIsCopiedVerifiedAndDeleted(t *testing.T) {
 		f.a.files[b.ID] = file
 		f.check(f.a.report())
 		f.advance(time.Minute)
-		equal(t, "backups and files after a stale report", len(f.list(""))+len(f.a.files), 0)
+		equal(t, "backups and files after a stale report", len(f.listBackups(""))+len(f.a.files), 0)
 		f.advance(25 * time.Hour)
 		equal(t, "records", f.Count(t, `FROM backups`), 0)
 	})
@@ -55,8 +55,8 @@ func TestBackupWithoutValidOutputFails(t *testing.T) {
 			servertest.Succeeded(t, api.BackupResult{Backup: &other}),
 		} {
 			f.a.results["db.backup"] = result
-			op := f.finish(f.Backups.BackupDatabase(f.ctx, named("orders")))
-			if b := f.backup(op.BackupID); op.State != api.OperationFailed ||
+			op := f.finishOperation(f.Backups.BackupDatabase(f.ctx, databaseRequest("orders")))
+			if b := f.getBackup(op.BackupID); op.State != api.OperationFailed ||
 				b.State != api.BackupFailed || b.Copy != nil {
 				t.Errorf("after %+v: operation = %+v, backup = %+v; want both failed", result, op, b)
 			}
@@ -64,7 +64,7 @@ func TestBackupWithoutValidOutputFails(t *testing.T) {
 			_, err := f.restore("orders", op.BackupID)
 			servertest.WantCode(t, "restoring a failed backup", err, api.InvalidState)
 		}
-		equal(t, "latest", f.succeed(f.restore("orders", "latest")).BackupID, other.BackupID)
+		equal(t, "latest", f.finishSuccessfully(f.restore("orders", "latest")).BackupID, other.BackupID)
 	})
 }
 
@@ -72,7 +72,7 @@ func TestFailedCopyKeepsTheBackupAndIsRetried(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		wantCopyError := func(id, want string) {
 			t.Helper()
-			b := f.backup(id)
+			b := f.getBackup(id)
 			if b.State != api.BackupSucceeded || !b.OnNode || b.Copy.State != api.BackupFailed {
 				t.Fatalf("backup = %+v, copy = %+v; want a local backup with a failed copy", b, b.Copy)
 			}
@@ -82,7 +82,7 @@ func TestFailedCopyKeepsTheBackupAndIsRetried(t *testing.T) {
 		id := f.backUp().ID
 		wantCopyError(id, "proxy error")
 		for range 10 {
-			f.advance(10 * time.Second) // one minute in all
+			f.advance(10 * time.Second) // advance adds another 50 seconds, for a total of one minute
 		}
 		// The delays are 30 seconds and 1, 2, 4 and 8 minutes.
 		equal(t, "uploads in ten minutes", f.Count(t, `FROM commands WHERE kind = 'backup.upload'`), 5)
@@ -116,8 +116,8 @@ func TestCopyMissingFromStorage(t *testing.T) {
 		f.check(f.Backups.ScanStorage(f.ctx))
 		contains(t, "summary error", f.Database(t, "orders").Backups.Error, "missing from backup storage")
 		f.settle()
-		equal(t, "copy state", f.backup(id).Copy.State, api.BackupSucceeded)
-		equal(t, "copies", f.copies(), 1)
+		equal(t, "copy state", f.getBackup(id).Copy.State, api.BackupSucceeded)
+		equal(t, "copies", f.countStoredCopies(), 1)
 
 		// The only remaining copy must survive storage that is briefly unmounted.
 		f.a.revoke()
@@ -135,22 +135,22 @@ func TestCopyMissingFromStorage(t *testing.T) {
 
 func TestRecreatedDatabaseHasItsOwnBackups(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
+		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
 		f.advance(24 * time.Hour)
-		final := f.succeed(f.Databases.Delete(f.ctx,
-			api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		final := f.finishSuccessfully(f.Databases.Delete(f.ctx,
+			api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
 		equal(t, "schedules after the removal", len(f.schedules()), 0)
-		equal(t, "copy of the final backup", f.backup(final.BackupID).Copy.State, api.BackupSucceeded)
-		old := f.list("")
+		equal(t, "copy of the final backup", f.getBackup(final.BackupID).Copy.State, api.BackupSucceeded)
+		old := f.listBackups("")
 
 		equal(t, "summary of the new database",
 			f.createDatabase(api.CreateDatabaseRequest{Name: "orders", Node: "a"}).Backups, api.BackupSummary{})
 		_, err := f.restore("orders", "latest")
 		servertest.WantCode(t, "restoring the latest backup", err, api.NotFound)
-		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
+		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
 		f.advance(24 * time.Hour)
 		f.advance(24 * time.Hour)
-		all := f.list("")
+		all := f.listBackups("")
 		if len(all) != 3 || !slices.EqualFunc(all[1:], old, func(a, b api.Backup) bool { return a.ID == b.ID }) {
 			t.Errorf("backups = %+v, want one new one and %+v", all, old)
 		}
@@ -159,8 +159,8 @@ func TestRecreatedDatabaseHasItsOwnBackups(t *testing.T) {
 		f.check(f.Databases.Reconcile(f.ctx))
 		f.settle()
 		f.advance(0)
-		equal(t, "backups after the purge", len(f.list("")), 1)
-		equal(t, "copies after the purge", f.copies(), 1)
+		equal(t, "backups after the purge", len(f.listBackups("")), 1)
+		equal(t, "copies after the purge", f.countStoredCopies(), 1)
 	})
 }
 
@@ -185,7 +185,7 @@ func TestReportCannotAffectOtherBackups(t *testing.T) {
 		f.check(forge(f.b, func(b *api.LocalBackup) {
 			b.Subject = api.Subject{Type: api.SubjectVolume, App: "shop", Volume: "data"}
 		}))
-		if all := f.list(""); len(all) != 1 || all[0].SHA256 != b.SHA256 || all[0].Subject != b.Subject {
+		if all := f.listBackups(""); len(all) != 1 || all[0].SHA256 != b.SHA256 || all[0].Subject != b.Subject {
 			t.Errorf("backups = %+v, want only %+v", all, b)
 		}
 
@@ -193,25 +193,25 @@ func TestReportCannotAffectOtherBackups(t *testing.T) {
 			b.BackupID = "bk_z"
 			b.Subject = api.Subject{Type: api.SubjectVolume, App: "shop", Volume: "data", NodeID: f.a.ID}
 		}))
-		equal(t, "node of a reported volume backup", f.backup("bk_z").Subject.Node, "b")
+		equal(t, "node of a reported volume backup", f.getBackup("bk_z").Subject.Node, "b")
 	})
 }
 
 func TestReportCompletesBackupWhoseResultWasLost(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		res, err := f.Backups.BackupDatabase(f.ctx, named("orders"))
+		res, err := f.Backups.BackupDatabase(f.ctx, databaseRequest("orders"))
 		f.check(err)
 		f.a.Fetch(t)
 		f.check(f.a.Ack(t, res.CommandID))
 		f.a.takeBackup(nodePayload{DatabaseID: f.orders.ID}, res.BackupID)
 		f.check(f.a.report())
-		equal(t, "state while the command runs", f.backup(res.BackupID).State, api.BackupPending)
+		equal(t, "state while the command runs", f.getBackup(res.BackupID).State, api.BackupPending)
 
 		f.a.Agent = f.a.LoseJournal(t)
-		equal(t, "state after losing the result", f.backup(res.BackupID).State, api.BackupFailed)
+		equal(t, "state after losing the result", f.getBackup(res.BackupID).State, api.BackupFailed)
 		f.check(f.a.report())
 		f.settle()
-		if b := f.backup(res.BackupID); b.Kind != api.BackupManual || b.Copy == nil ||
+		if b := f.getBackup(res.BackupID); b.Kind != api.BackupManual || b.Copy == nil ||
 			b.Copy.State != api.BackupSucceeded {
 			t.Errorf("backup = %+v, want a copied manual backup", b)
 		}
@@ -220,8 +220,8 @@ func TestReportCompletesBackupWhoseResultWasLost(t *testing.T) {
 
 func TestRestoredServerRecoversUnrecordedBackups(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.schedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
-		local := f.succeed(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID
+		f.putSchedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
+		local := f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID
 		f.a.data[f.orders.ID] = "v2"
 		copied := f.backUp()
 		f.Exec(t, `DELETE FROM backups`)
@@ -229,12 +229,12 @@ func TestRestoredServerRecoversUnrecordedBackups(t *testing.T) {
 		f.pauseAsRestored()
 
 		f.check(f.a.report())
-		if b := f.backup(local); b.Kind != api.BackupRecovered || b.SHA256 != digest("v1") || !b.OnNode {
+		if b := f.getBackup(local); b.Kind != api.BackupRecovered || b.SHA256 != digest("v1") || !b.OnNode {
 			t.Errorf("backup = %+v, want a recovered backup of v1", b)
 		}
 		f.a.revoke()
 		f.check(f.Backups.ScanStorage(f.ctx))
-		equal(t, "kind from the manifest", f.backup(copied.ID).Kind, api.BackupManual)
+		equal(t, "kind from the manifest", f.getBackup(copied.ID).Kind, api.BackupManual)
 		db := f.createDatabase(api.CreateDatabaseRequest{Name: "recovered", FromBackup: copied.ID})
 		equal(t, "restored data", f.b.data[db.ID], "v2")
 	})
@@ -247,14 +247,14 @@ func TestUnreadableManifestDoesNotBlockRecovery(t *testing.T) {
 		f.Exec(t, `DELETE FROM transfers`)
 		f.check(f.storage.Put(f.ctx, "copies/archived.manifest", strings.NewReader("data"), 4))
 		servertest.WantCode(t, "ScanStorage", f.Backups.ScanStorage(f.ctx), api.Unavailable)
-		equal(t, "copy state", f.backup(id).Copy.State, api.BackupSucceeded)
+		equal(t, "copy state", f.getBackup(id).Copy.State, api.BackupSucceeded)
 	})
 }
 
 func TestListFiltersAndPages(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		first, second := f.backUp().ID, f.backUp().ID
-		volume := f.succeed(f.Backups.BackupVolume(f.ctx,
+		volume := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx,
 			api.BackupVolumeRequest{ID: f.b.addVolume("files")})).BackupID
 		for filter, want := range map[api.SubjectFilter][]string{
 			{}:                            {volume, second, first},

@@ -77,7 +77,8 @@ func enqueue[P api.Payload, R any](
 	return enqueueFor(tx, s, command.Origin{}, nodeID, kind, payload)
 }
 
-// enqueueFor is like enqueue, but outside a request it attributes the command to origin.
+// enqueueFor is like enqueue, but records origin as the requester of the command if tx
+// does not belong to an API request.
 func enqueueFor[P api.Payload, R any](
 	tx *store.Tx, s *Service, origin command.Origin, nodeID string, kind api.Kind[P, R], payload P,
 ) (commandID string, err error) {

@@ -13,9 +13,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 )
 
-// A backup is copied in two stages. Its node uploads it to the server (UploadID),
-// and package transfer then moves it to backup storage (CopyID), retrying on its
-// own.
+// This file copies backups from nodes to the server's backup storage, in two stages.
+// First the node uploads the backup to the server; the record's UploadID identifies
+// that transfer. Then package transfer moves the file to backup storage, retrying on
+// its own; from then on, the transfer's ID is in CopyID.
 
 // Delays between attempts to copy or delete a backup.
 const (
@@ -29,8 +30,8 @@ func retryLater(tx *store.Tx, r *backuprecord.Record) {
 	r.Failures++
 }
 
-// unfinishedCopies returns the backups whose off-node copy is pending or has failed,
-// newest first. It omits those with an upload in progress.
+// unfinishedCopies returns the IDs of the backups whose off-node copy is pending or
+// has failed, newest first. It omits backups with an upload in progress.
 func unfinishedCopies(tx *store.Tx) ([]string, error) {
 	return tx.QueryStrings(`
 		SELECT id FROM backups
@@ -56,7 +57,8 @@ func (s *Service) planCopy(tx *store.Tx, backupID string) (*task, error) {
 	if wait, err := nodeOffline(tx, r.Subject.NodeID); err != nil || wait {
 		return nil, err
 	}
-	// One upload per subject at a time, so that uploads do not pile up on a slow link.
+	// Upload one backup per database or volume at a time, so that uploads do not pile
+	// up on a slow link.
 	uploads, err := tx.QueryStrings(`SELECT id FROM backups WHERE subject_key = $1 AND upload_id <> ''`,
 		backuprecord.SubjectKey(r.Subject))
 	if err != nil || len(uploads) > 0 {

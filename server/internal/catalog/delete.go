@@ -16,6 +16,8 @@ const tombstoneAge = 24 * time.Hour
 // maxPrunedPerCommand keeps a backup.prune payload small.
 const maxPrunedPerCommand = 500
 
+// planRetention returns a task that deletes the backups that their schedules no longer
+// retain. subjectKey identifies what was backed up; see [backuprecord.SubjectKey].
 func planRetention(tx *store.Tx, subjectKey string) (*task, error) {
 	backups, err := backuprecord.Select(tx,
 		`WHERE b.subject_key = $1 AND b.deleted_at = 0 ORDER BY b.id DESC`, subjectKey)
@@ -49,7 +51,7 @@ func taskForEach(records []backuprecord.Record, fn func(backuprecord.Record) err
 	}}
 }
 
-// deletedWithCopies returns the deleted backups that still have an off-node copy.
+// deletedWithCopies returns the IDs of deleted backups that still have an off-node copy.
 func deletedWithCopies(tx *store.Tx) ([]string, error) {
 	return tx.QueryStrings(`SELECT id FROM backups WHERE deleted_at <> 0 AND copy_id <> ''`)
 }
@@ -74,6 +76,7 @@ func nodesToPrune(tx *store.Tx) ([]string, error) {
 		tx.Now.UnixMilli())
 }
 
+// planPrune returns a task that tells a node to remove the files of deleted backups.
 func (s *Service) planPrune(tx *store.Tx, nodeID string) (*task, error) {
 	if wait, err := nodeOffline(tx, nodeID); err != nil || wait {
 		return nil, err
@@ -108,7 +111,7 @@ func (s *Service) planPrune(tx *store.Tx, nodeID string) (*task, error) {
 	}, nil
 }
 
-func pruneEnded(tx *store.Tx, e commandResult) error {
+func recordPruneResult(tx *store.Tx, e commandResult) error {
 	for _, id := range e.BackupIDs {
 		r, err := backuprecord.Lookup(tx, id)
 		if err != nil {

@@ -27,7 +27,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// fixture is a fleet with the nodes a and b, and the database orders on a.
+// fixture is a fleet with two nodes, "a" and "b", and a database "orders" on node "a".
 type fixture struct {
 	*servertest.Fleet
 	t       *testing.T
@@ -113,7 +113,7 @@ func (f *fixture) settle() {
 	for before := -1; before != f.Count(f.t, `FROM events`); {
 		before = f.Count(f.t, `FROM events`)
 		for _, n := range []*fakeNode{f.a, f.b} {
-			n.work()
+			n.runQueuedCommands()
 		}
 		if err := f.Transfers.Sweep(ctx); !f.storage.down {
 			f.check(err)
@@ -140,63 +140,66 @@ func (f *fixture) advance(d time.Duration) {
 	f.settle()
 }
 
-// finish settles the fleet and returns the final state of a new operation.
-func (f *fixture) finish(res api.OperationResponse, err error) api.Operation {
+// finishOperation takes the results of a call that started an operation, runs the
+// fleet until it is idle, and returns the operation's final state.
+func (f *fixture) finishOperation(res api.OperationResponse, err error) api.Operation {
 	f.t.Helper()
 	f.check(err)
 	f.settle()
 	return f.Operation(f.t, res.ID)
 }
 
-// succeed is like finish, but requires success.
-func (f *fixture) succeed(res api.OperationResponse, err error) api.Operation {
+// finishSuccessfully is like finishOperation, but fails the test unless the
+// operation succeeded.
+func (f *fixture) finishSuccessfully(res api.OperationResponse, err error) api.Operation {
 	f.t.Helper()
-	op := f.finish(res, err)
+	op := f.finishOperation(res, err)
 	if op.State != api.OperationSucceeded {
 		f.t.Fatalf("operation = %+v, want it to have succeeded", op)
 	}
 	return op
 }
 
-func named(database string) api.DatabaseActionRequest {
+func databaseRequest(database string) api.DatabaseActionRequest {
 	return api.DatabaseActionRequest{Database: database}
 }
 
 func (f *fixture) createDatabase(req api.CreateDatabaseRequest) api.Database {
 	f.t.Helper()
-	f.succeed(f.Backups.CreateDatabase(f.ctx, req))
+	f.finishSuccessfully(f.Backups.CreateDatabase(f.ctx, req))
 	return f.Database(f.t, req.Name)
 }
 
-// backUp takes a manual backup of orders.
+// backUp takes a manual backup of the database "orders".
 func (f *fixture) backUp() api.Backup {
 	f.t.Helper()
-	return f.backup(f.succeed(f.Backups.BackupDatabase(f.ctx, named("orders"))).BackupID)
+	return f.getBackup(f.finishSuccessfully(f.Backups.BackupDatabase(f.ctx, databaseRequest("orders"))).BackupID)
 }
 
 func (f *fixture) restore(database, backup string) (api.OperationResponse, error) {
 	return f.Backups.RestoreDatabase(f.ctx, api.RestoreDatabaseRequest{
-		DatabaseActionRequest: named(database), Backup: backup,
+		DatabaseActionRequest: databaseRequest(database), Backup: backup,
 	})
 }
 
-func (f *fixture) backup(id string) api.Backup {
+func (f *fixture) getBackup(id string) api.Backup {
 	f.t.Helper()
 	b, err := f.Backups.Get(f.ctx, api.BackupRequest{ID: id})
 	f.check(err)
 	return b
 }
 
-// list returns the backups of a schedule, or all of them, newest first.
-func (f *fixture) list(schedule string) []api.Backup {
+// listBackups returns the backups of the named schedule, newest first. If schedule
+// is empty, it returns all backups.
+func (f *fixture) listBackups(schedule string) []api.Backup {
 	f.t.Helper()
 	page, err := f.Backups.List(f.ctx, api.ListBackupsRequest{})
 	f.check(err)
 	return slices.DeleteFunc(page.Items, func(b api.Backup) bool { return b.Schedule != cmp.Or(schedule, b.Schedule) })
 }
 
-// schedule sets a schedule for orders.
-func (f *fixture) schedule(name string, p api.BackupPolicy) {
+// putSchedule creates or updates a backup schedule for the database "orders".
+func (f *fixture) putSchedule(name string, p api.BackupPolicy) {
 	f.t.Helper()
 	f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{Name: name, Database: "orders", BackupPolicy: p}))
 }
@@ -208,15 +211,16 @@ func (f *fixture) schedules() []api.BackupSchedule {
 	return page.Items
 }
 
-// copies returns the number of node backups in backup storage.
-func (f *fixture) copies() int {
+// countStoredCopies returns the number of node backups in backup storage.
+func (f *fixture) countStoredCopies() int {
 	f.t.Helper()
 	objects, err := f.storage.Bucket.List(f.ctx, "copies")
 	f.check(err)
 	return len(objects) / 2 // data and manifest
 }
 
-// pauseAsRestored puts the server in the state that follows a restore.
+// pauseAsRestored simulates a restore of the server from a backup, which pauses the
+// fleet.
 func (f *fixture) pauseAsRestored() {
 	f.t.Helper()
 	f.Clock.Advance(time.Second)
@@ -236,14 +240,14 @@ func (f *fixture) resume() {
 // It uploads and downloads its files through the server's real transfer service.
 type fakeNode struct {
 	*servertest.Agent
-	f       *fixture
-	data    map[string]string // by database ID or APP/VOLUME
-	specs   map[string]api.DatabaseSpec
-	files   map[string]localFile  // by backup ID
-	results map[string]api.Result // canned results, by command kind
-	held    string                // a kind of command that is left in the queue
-	offline bool
-	ran     []string // kinds of the commands that it has run
+	f               *fixture
+	data            map[string]string // by database ID or APP/VOLUME
+	specs           map[string]api.DatabaseSpec
+	files           map[string]localFile  // by backup ID
+	results         map[string]api.Result // canned results, by command kind
+	heldCommandKind string                // a kind of command that is left in the queue
+	offline         bool
+	ran             []string // kinds of the commands that it has run
 }
 
 type localFile struct {
@@ -281,8 +285,8 @@ func (n *fakeNode) addVolume(content string) string {
 	return page.Items[0].ID
 }
 
-// work runs the node's queued commands.
-func (n *fakeNode) work() {
+// runQueuedCommands runs the node's queued commands.
+func (n *fakeNode) runQueuedCommands() {
 	if n == nil || n.offline {
 		return
 	}
@@ -292,7 +296,7 @@ func (n *fakeNode) work() {
 		var c api.Command
 		n.f.check(json.Unmarshal(raw, &item))
 		n.OpenEnvelope(t, seal.TagCommand, item.Envelope, &c)
-		if c.Kind == n.held {
+		if c.Kind == n.heldCommandKind {
 			continue
 		}
 		ack, err := n.Commands.Ack(n.Context(t.Context()), api.AckRequest{ID: c.ID, Capabilities: api.Capabilities()})

@@ -83,7 +83,8 @@ func (s *Service) ExportDatabase(
 		if err != nil {
 			return op, err
 		}
-		// A backup of an earlier database with this name is listed under it too.
+		// Compare names rather than IDs, so that a backup of an earlier database with the
+		// same name is accepted too.
 		if r.Subject.Database != db.Name {
 			return op, api.Errorf(api.Invalid, "backup %s is of %s, not of %s", r.ID, r.Subject, db.Subject())
 		}

@@ -109,7 +109,7 @@ func (o *Observer) CommandChanged(tx *store.Tx, c command.Command, to api.State,
 	case api.UploadBackup.Name():
 		return o.uploadEnded(tx, e)
 	default:
-		return pruneEnded(tx, e)
+		return recordPruneResult(tx, e)
 	}
 }
 
@@ -213,7 +213,8 @@ func (o *Observer) exportEnded(tx *store.Tx, e commandResult) error {
 	return o.failOperation(tx, e, failure)
 }
 
-// uploadFailure returns why a command did not deliver r to the server, or "".
+// uploadFailure returns why a command did not upload the backup r to the server, or ""
+// if it did.
 func (o *Observer) uploadFailure(
 	tx *store.Tx, e commandResult, r backuprecord.Record,
 ) (failure string, err error) {

@@ -57,7 +57,7 @@ func (s *Service) createFromBackup(tx *store.Tx, req api.CreateDatabaseRequest) 
 			"the removed one will be deleted at %s; run `beckon backup schedule set`",
 			original.PurgeTime().Format(time.RFC3339))}
 	}
-	return op, s.beginRestore(tx, op, r)
+	return op, s.addRestoreToOperation(tx, op, r)
 }
 
 // RestoreDatabase implements [api.RestoreDatabase].
@@ -76,7 +76,7 @@ func (s *Service) RestoreDatabase(
 		if err := checkVersion(r, db.Version); err != nil {
 			return op, err
 		}
-		return s.startRestore(tx, db.Subject(), r, req.SkipBackup)
+		return s.createRestoreOperation(tx, db.Subject(), r, req.SkipBackup)
 	})
 }
 
@@ -112,7 +112,7 @@ func (s *Service) RestoreVolume(ctx context.Context, req api.RestoreVolumeReques
 		if err := s.checkVolumeNode(tx, target); err != nil {
 			return op, err
 		}
-		return s.startRestore(tx, target, r, req.SkipBackup)
+		return s.createRestoreOperation(tx, target, r, req.SkipBackup)
 	})
 }
 
@@ -137,7 +137,7 @@ func (s *Service) checkVolumeNode(tx *store.Tx, v api.Subject) error {
 	return s.commands.CheckNode(n, needs)
 }
 
-func (s *Service) startRestore(
+func (s *Service) createRestoreOperation(
 	tx *store.Tx, target api.Subject, r backuprecord.Record, skipBackup bool,
 ) (op api.Operation, err error) {
 	op = api.Operation{Kind: api.OperationRestore, Subject: target, BackupID: r.ID}
@@ -149,12 +149,13 @@ func (s *Service) startRestore(
 	if op, err = operation.Create(tx, op); err != nil {
 		return op, err
 	}
-	return op, s.beginRestore(tx, op, r)
+	return op, s.addRestoreToOperation(tx, op, r)
 }
 
-// beginRestore adds the restore of r to a new operation. If the target node cannot
-// read the backup yet, the operation waits for the off-node copy.
-func (s *Service) beginRestore(tx *store.Tx, op api.Operation, r backuprecord.Record) error {
+// addRestoreToOperation adds the restore of r to a new operation. If the target node
+// cannot read the backup yet, the operation waits until the backup has been copied to
+// backup storage (the off-node copy).
+func (s *Service) addRestoreToOperation(tx *store.Tx, op api.Operation, r backuprecord.Record) error {
 	tx.AddAuditNote(fmt.Sprintf("from backup %s of %s", r.ID, r.Subject))
 	if err := backuprecord.Lock(tx, r.ID); err != nil {
 		return err
@@ -198,7 +199,8 @@ func checkCopyPossible(tx *store.Tx, r backuprecord.Record) error {
 		"bring the node back, or choose a copied backup from `beckon backup list`", r.ID, r.Subject.Node)
 }
 
-// queueRestore adds the command that restores r to an operation, and stores it.
+// queueRestore queues the command that restores backup r, adds the command to op and
+// stores op.
 func (s *Service) queueRestore(tx *store.Tx, op api.Operation, r backuprecord.Record) error {
 	source, err := s.backupSource(tx, r)
 	if err != nil {

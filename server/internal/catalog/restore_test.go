@@ -22,14 +22,14 @@ func TestRestoreTakesSafetyBackup(t *testing.T) {
 		_, err = f.restore("orders", "latest")
 		servertest.WantCode(t, "a concurrent restore", err, api.InvalidState)
 
-		safety := f.backup(f.succeed(res, nil).SafetyBackupID)
+		safety := f.getBackup(f.finishSuccessfully(res, nil).SafetyBackupID)
 		equal(t, "data", f.a.data[f.orders.ID], "v1")
 		equal(t, "safety backup", string(safety.Kind)+" "+safety.SHA256, "safety "+digest("v2"))
-		equal(t, "latest", f.succeed(f.restore("orders", "latest")).BackupID, b.ID)
+		equal(t, "latest", f.finishSuccessfully(f.restore("orders", "latest")).BackupID, b.ID)
 
 		f.a.results["db.restore"] = failure("extension vector is not available")
-		op := f.finish(f.restore("orders", b.ID))
-		if op.State != api.OperationFailed || op.SafetyBackupID != "" || len(f.list("")) != 3 {
+		op := f.finishOperation(f.restore("orders", b.ID))
+		if op.State != api.OperationFailed || op.SafetyBackupID != "" || len(f.listBackups("")) != 3 {
 			t.Errorf("operation = %+v, want a failure without a safety backup", op)
 		}
 		equal(t, "database state", f.Database(t, "orders").State, api.DatabaseRunning)
@@ -39,7 +39,7 @@ func TestRestoreTakesSafetyBackup(t *testing.T) {
 func TestRestoreRefusesUnsuitableBackups(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
-		volume := f.succeed(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{ID: f.a.addVolume("files")}))
+		volume := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{ID: f.a.addVolume("files")}))
 		f.createDatabase(api.CreateDatabaseRequest{Name: "older", Version: 15})
 
 		_, err := f.restore("older", b.ID)
@@ -56,23 +56,23 @@ func TestRestoreRefusesUnsuitableBackups(t *testing.T) {
 		_, err = f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: b.ID})
 		servertest.WantCode(t, "a database backup into a volume", err, api.Invalid)
 		equal(t, "databases", f.Count(t, `FROM databases`), 2)
-		equal(t, "backups", len(f.list("")), 2)
+		equal(t, "backups", len(f.listBackups("")), 2)
 	})
 }
 
 func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		copied := f.backUp()
-		f.a.held = "backup.upload"
+		f.a.heldCommandKind = "backup.upload"
 		uncopied := f.backUp()
 		f.a.revoke()
-		f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
 
 		_, err := f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: uncopied.ID})
 		servertest.WantCode(t, "creating from a backup without a copy", err, api.InvalidState)
 		contains(t, "error", err.Error(), "has no off-node copy")
 
-		op := f.succeed(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
+		op := f.finishSuccessfully(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
 			Name: "orders", FromBackup: copied.ID,
 		}))
 		contains(t, "warnings", strings.Join(op.Warnings, "\n"), "no backups or schedules")
@@ -83,29 +83,31 @@ func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 	})
 }
 
+// The backups of a removed database are not purged while a database that was
+// created from one of them is still waiting for a successful restore.
 func TestFailedRecoveryPostponesThePurge(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
 		f.a.revoke()
-		f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
 		f.b.results["db.restore"] = failure("not enough disk space")
-		op := f.finish(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: b.ID}))
+		op := f.finishOperation(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: b.ID}))
 		equal(t, "operation state", op.State, api.OperationFailed)
 
 		f.advance(api.DatabasePurgeDelay)
 		f.check(f.Databases.Reconcile(f.ctx))
-		equal(t, "backups after the purge delay", len(f.list("")), 1)
+		equal(t, "backups after the purge delay", len(f.listBackups("")), 1)
 
 		delete(f.b.results, "db.restore")
-		f.succeed(f.Backups.RestoreDatabase(f.ctx, api.RestoreDatabaseRequest{
-			DatabaseActionRequest: named("orders"), Backup: b.ID, SkipBackup: true,
+		f.finishSuccessfully(f.Backups.RestoreDatabase(f.ctx, api.RestoreDatabaseRequest{
+			DatabaseActionRequest: databaseRequest("orders"), Backup: b.ID, SkipBackup: true,
 		}))
 		f.check(f.Databases.Reconcile(f.ctx))
-		equal(t, "backups after the recovery", len(f.list("")), 0)
+		equal(t, "backups after the recovery", len(f.listBackups("")), 0)
 	})
 }
 
-func TestRestoreOnAnotherNodeWaitsForTheCopy(t *testing.T) {
+func TestRestoreOnAnotherNodeWaitsForBackupUpload(t *testing.T) {
 	for name, tt := range map[string]struct {
 		then      func(*fixture)
 		wantState api.OperationState
@@ -128,16 +130,16 @@ func TestRestoreOnAnotherNodeWaitsForTheCopy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachDB(t, func(t *testing.T, f *fixture) {
-				f.schedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
-				id := f.succeed(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID
-				f.a.held = "backup.upload"
-				op := f.finish(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
+				f.putSchedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
+				id := f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID
+				f.a.heldCommandKind = "backup.upload"
+				op := f.finishOperation(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
 					Name: "copy", Node: "b", FromBackup: id,
 				}))
 				equal(t, "waiting on", op.WaitingOn, "the copy of backup "+id+" from node a")
 				equal(t, "database state", f.Database(t, "copy").State, api.DatabaseCreating)
 
-				f.a.held = ""
+				f.a.heldCommandKind = ""
 				tt.then(f)
 				f.advance(time.Minute)
 				op = f.Operation(t, op.ID)
@@ -151,12 +153,12 @@ func TestRestoreOnAnotherNodeWaitsForTheCopy(t *testing.T) {
 
 func TestRestoreVolume(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		id := f.succeed(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{ID: f.a.addVolume("old")})).BackupID
-		f.succeed(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: id}))
+		id := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{ID: f.a.addVolume("old")})).BackupID
+		f.finishSuccessfully(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: id}))
 		f.a.data["shop/data"] = "new"
-		op := f.succeed(f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id}))
+		op := f.finishSuccessfully(f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id}))
 		equal(t, "data", f.a.data["shop/data"], "old")
-		equal(t, "safety backup", f.backup(op.SafetyBackupID).SHA256, digest("new"))
+		equal(t, "safety backup", f.getBackup(op.SafetyBackupID).SHA256, digest("new"))
 
 		f.Exec(t, `UPDATE volumes SET host_access = TRUE`)
 		f.Exec(t, `UPDATE nodes SET tier = 2`)
@@ -166,7 +168,7 @@ func TestRestoreVolume(t *testing.T) {
 		f.a.revoke()
 		_, err = f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id})
 		servertest.WantCode(t, "restoring on a revoked node", err, api.NodeInactive)
-		op = f.succeed(f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id, Node: "b", App: "staging"}))
+		op = f.finishSuccessfully(f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id, Node: "b", App: "staging"}))
 		equal(t, "data on another node", f.b.data["staging/data"], "old")
 		equal(t, "safety backup of a new volume", op.SafetyBackupID, "")
 	})
@@ -175,16 +177,16 @@ func TestRestoreVolume(t *testing.T) {
 func TestImportURLStaysSecret(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		const url = "https://dumps.test/orders.sql?signature=hunter2"
-		values := f.Count(t, `FROM vault`)
-		req := api.ImportDatabaseRequest{DatabaseActionRequest: named("orders"), URL: url}
-		op := f.succeed(f.Backups.ImportDatabase(f.ctx, req))
+		vaultEntries := f.Count(t, `FROM vault`)
+		req := api.ImportDatabaseRequest{DatabaseActionRequest: databaseRequest("orders"), URL: url}
+		op := f.finishSuccessfully(f.Backups.ImportDatabase(f.ctx, req))
 		equal(t, "data", f.a.data[f.orders.ID], "from "+url)
 		equal(t, "format", op.Import.Format, "plain")
 
 		f.must(f.Backups.ImportDatabase(f.ctx, req))
 		f.a.offline = true
 		f.advance(time.Hour) // the command expires
-		equal(t, "vault entries", f.Count(t, `FROM vault`), values)
+		equal(t, "vault entries", f.Count(t, `FROM vault`), vaultEntries)
 		equal(t, "payloads with the URL", f.Count(t, `FROM commands WHERE payload LIKE '%dumps.test%'`), 0)
 		equal(t, "events with the URL", f.Count(t, `FROM events WHERE message LIKE '%dumps.test%'`), 0)
 	})
@@ -192,39 +194,39 @@ func TestImportURLStaysSecret(t *testing.T) {
 
 func TestImportDeletesItsUpload(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		load := func(content string) api.Operation {
+		uploadAndImport := func(content string) api.Operation {
 			upload, err := f.Transfers.Create(f.ctx, api.CreateTransferRequest{})
 			f.check(err)
 			req := api.ImportDatabaseRequest{
-				DatabaseActionRequest: named("orders"), TransferID: upload.ID, Mode: api.ImportReplace,
+				DatabaseActionRequest: databaseRequest("orders"), TransferID: upload.ID, Mode: api.ImportReplace,
 			}
 			_, err = f.Backups.ImportDatabase(f.ctx, req)
 			servertest.WantCode(t, "importing an incomplete upload", err, api.InvalidState)
 			f.must(f.Transfers.PutContent(f.ctx, api.PutTransferRequest{
 				ID: upload.ID, Complete: true,
 			}, strings.NewReader(content)))
-			op := f.finish(f.Backups.ImportDatabase(f.ctx, req))
+			op := f.finishOperation(f.Backups.ImportDatabase(f.ctx, req))
 			_, err = f.Transfers.Get(f.ctx, api.TransferRequest{ID: upload.ID})
 			servertest.WantCode(t, "the upload after the import", err, api.NotFound)
 			return op
 		}
-		equal(t, "safety backup", f.backup(load("imported").SafetyBackupID).SHA256, digest("v1"))
+		equal(t, "safety backup", f.getBackup(uploadAndImport("imported").SafetyBackupID).SHA256, digest("v1"))
 		equal(t, "data", f.a.data[f.orders.ID], "imported")
 
 		f.a.results["db.import"] = api.Result{
 			Status: api.OutcomeFailed, Error: "syntax error", Output: []byte(`{"error_line": 42}`),
 		}
-		if op := load("broken"); op.State != api.OperationFailed || op.Import == nil || op.Import.ErrorLine != 42 {
+		if op := uploadAndImport("broken"); op.State != api.OperationFailed || op.Import == nil || op.Import.ErrorLine != 42 {
 			t.Errorf("operation = %+v, want a failure at line 42", op)
 		}
 	})
 }
 
-func TestExport(t *testing.T) {
+func TestExportMakesBackupDownloadable(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		export := func(backup string) (api.OperationResponse, error) {
 			return f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{
-				DatabaseActionRequest: named("orders"), Backup: backup,
+				DatabaseActionRequest: databaseRequest("orders"), Backup: backup,
 			})
 		}
 		download := func(op api.Operation) string {
@@ -232,17 +234,17 @@ func TestExport(t *testing.T) {
 			f.check(err)
 			return f.readAll(file)
 		}
-		equal(t, "export of a new backup", download(f.succeed(export(""))), "v1")
+		equal(t, "export of a new backup", download(f.finishSuccessfully(export(""))), "v1")
 
-		f.a.data[f.orders.ID], f.a.held = "v2", "backup.upload"
+		f.a.data[f.orders.ID], f.a.heldCommandKind = "v2", "backup.upload"
 		uncopied := f.backUp()
-		equal(t, "export of a backup without a copy", download(f.succeed(export("latest"))), "v2")
+		equal(t, "export of a backup without a copy", download(f.finishSuccessfully(export("latest"))), "v2")
 		f.a.results["db.export"] = api.Result{Status: api.OutcomeSucceeded}
-		if op := f.finish(export(uncopied.ID)); op.State != api.OperationFailed || op.TransferID != "" {
+		if op := f.finishOperation(export(uncopied.ID)); op.State != api.OperationFailed || op.TransferID != "" {
 			t.Errorf("export without an upload = %+v, want a failure", op)
 		}
 
-		f.a.held = ""
+		f.a.heldCommandKind = ""
 		f.settle()
 		f.a.revoke()
 		res, err := export("latest")

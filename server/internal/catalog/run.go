@@ -21,8 +21,9 @@ const (
 	scanRetryDelay = time.Minute
 )
 
-// Run does the background work until ctx is done. It runs after each change, and at
-// least once per interval.
+// Run does the background work for backups until ctx is done. It calls
+// [Service.Reconcile] and [Service.ProcessServerBackups] after each change and at
+// least once per interval, and scans backup storage every hour.
 func (s *Service) Run(ctx context.Context, interval time.Duration) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.loop(ctx, interval, s.Reconcile) })
@@ -72,8 +73,8 @@ type job struct {
 // A task makes changes in the transaction in which it was planned.
 type task struct {
 	run func() error
-	// fail, if set, records that run was refused, for example because the node's
-	// tier is too low. The changes of run have been rolled back.
+	// fail, if set, records that run returned a permanent API error, for example
+	// because the node's tier is too low. The changes of run have been rolled back.
 	fail func(reason string) error
 }
 
@@ -126,7 +127,9 @@ func (s *Service) runJob(ctx context.Context, j job) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// runTask plans again in each transaction, because the state may have changed.
+// runTask runs j's task for one object, and calls the task's fail function in a second
+// transaction if it fails permanently. Each transaction plans the task again, because
+// the state may have changed.
 func (s *Service) runTask(ctx context.Context, j job, key string) error {
 	apply := func(fn func(*task) error) error {
 		return s.cfg.Store.Update(ctx, func(tx *store.Tx) error {

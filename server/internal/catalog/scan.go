@@ -12,10 +12,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/transfer"
 )
 
-// ScanStorage compares backup storage with the records. It records the backups that
-// are missing from a restored server's database, and marks copies that have
-// disappeared so that their nodes upload them again. The record of a missing copy is
-// retained, because the storage may only be unmounted or misconfigured.
+// ScanStorage compares the contents of backup storage with the backup records in the
+// database. It adds records for stored backups that a restored server's database lacks.
+// It marks off-node copies that have disappeared from storage, so that their nodes
+// upload them again. The record of a missing copy is retained, because the storage
+// may only be unmounted or misconfigured.
 func (s *Service) ScanStorage(ctx context.Context) error {
 	defer s.cfg.Hub.Nudge(topic)
 	return errors.Join(s.scanCopies(ctx), s.scanServerBackups(ctx))
@@ -71,9 +72,10 @@ func (s *Service) markMissing(
 	})
 }
 
-// adoptCopy records a copy that was stored after the backup from which the server
-// was restored. Its metadata was written by the server, so it takes precedence over
-// what a node has reported.
+// adoptCopy creates or updates the record for an off-node copy that the database does
+// not list, because the server was restored to a state from before the copy was stored.
+// The copy's metadata was written by the server, so it takes precedence over what a
+// node has reported.
 func (s *Service) adoptCopy(tx *store.Tx, c transfer.StoredCopy) error {
 	var b api.Backup
 	if err := json.Unmarshal(c.Metadata, &b); err != nil {

@@ -19,11 +19,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// passphraseKey is the vault ID of the passphrase of a schedule for the server.
+// passphraseKey returns the vault key that stores a schedule's passphrase. Only
+// schedules that back up the server itself have a passphrase.
 func passphraseKey(schedule string) string { return "backup-schedule/" + schedule + "/passphrase" }
 
 // PutSchedule implements [api.PutBackupSchedule]. It returns [api.NameTaken] if the
-// name belongs to a schedule for another subject.
+// name belongs to a schedule that backs up something else.
 func (s *Service) PutSchedule(
 	ctx context.Context, req api.PutBackupScheduleRequest,
 ) (res api.BackupSchedule, err error) {
@@ -205,9 +206,10 @@ func dueSchedules(tx *store.Tx) ([]string, error) {
 		ORDER BY s.next_run_at`, tx.Now.UnixMilli())
 }
 
-// planSchedule takes a schedule's next backup. A run that must wait stays due, and
-// the one after it is computed from the current time, so any number of missed runs
-// result in one backup.
+// planSchedule returns the task that starts a schedule's next backup, or that deletes
+// the schedule if its database was removed. It returns nil if the backup must wait, and
+// the schedule then stays due. The time of the following run is computed from the
+// current time, so any number of missed runs result in one backup.
 func (s *Service) planSchedule(tx *store.Tx, name string) (*task, error) {
 	list, err := backupschedule.Select(tx, `WHERE s.name = $1`, name)
 	if len(list) == 0 {
@@ -268,8 +270,9 @@ func mustWait(tx *store.Tx, sched backupschedule.Schedule) (bool, error) {
 	if sched.Subject.Type != api.SubjectServer {
 		return nodeOffline(tx, sched.Subject.NodeID)
 	}
-	// A restored server's state has not been reviewed, and it may be a trial restore
-	// next to the real server. Its backup must not become the latest one.
+	// The fleet is paused after a server restore, until an operator has reviewed the
+	// restored state. This may also be a test restore that runs alongside the real
+	// server. In either case, a backup of this server must not become the latest one.
 	pausedAt, err := fleetpause.Since(tx)
 	return !pausedAt.IsZero(), err
 }

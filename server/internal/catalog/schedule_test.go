@@ -18,28 +18,28 @@ const day = 24 * time.Hour
 func TestSchedulesRetainOnlyTheirOwnBackups(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		manual := f.backUp()
-		f.schedule("long", api.BackupPolicy{Cron: "@daily", Keep: 3})
-		f.schedule("short", api.BackupPolicy{Cron: "@daily", Keep: 1, Verify: true})
+		f.putSchedule("long", api.BackupPolicy{Cron: "@daily", Keep: 3})
+		f.putSchedule("short", api.BackupPolicy{Cron: "@daily", Keep: 1, Verify: true})
 		for range 4 {
 			f.advance(day)
 		}
 		f.advance(0)
-		equal(t, "backups of long", len(f.list("long")), 3)
-		equal(t, "backups of short", len(f.list("short")), 1)
-		equal(t, "verification", f.list("short")[0].Verification.State, api.BackupSucceeded)
-		equal(t, "manual backup", f.backup(manual.ID).State, api.BackupSucceeded)
+		equal(t, "backups of long", len(f.listBackups("long")), 3)
+		equal(t, "backups of short", len(f.listBackups("short")), 1)
+		equal(t, "verification", f.listBackups("short")[0].Verification.State, api.BackupSucceeded)
+		equal(t, "manual backup", f.getBackup(manual.ID).State, api.BackupSucceeded)
 		equal(t, "files on the node", len(f.a.files), 5)
-		equal(t, "copies", f.copies(), 5)
+		equal(t, "copies", f.countStoredCopies(), 5)
 
 		f.must(f.Backups.DeleteSchedule(f.ctx, api.BackupScheduleRequest{Name: "long"}))
 		f.advance(day)
-		equal(t, "backups of a deleted schedule", len(f.list("long")), 3)
+		equal(t, "backups of a deleted schedule", len(f.listBackups("long")), 3)
 	})
 }
 
-func TestVerificationWaitsForTheCopy(t *testing.T) {
+func TestVerificationWaitsForOffNodeCopy(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
+		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
 		f.storage.down = true
 		f.advance(day)
 		equal(t, "commands", strings.Join(f.a.ran, " "), "db.provision db.backup backup.upload")
@@ -51,18 +51,18 @@ func TestVerificationWaitsForTheCopy(t *testing.T) {
 
 func TestScheduleCatchesUpOnce(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.schedule("hourly", api.BackupPolicy{Cron: "@hourly"})
+		f.putSchedule("hourly", api.BackupPolicy{Cron: "@hourly"})
 		f.a.offline = true
 		for range 3 {
 			f.advance(time.Hour)
 		}
-		equal(t, "backups while the node is offline", len(f.list("")), 0)
+		equal(t, "backups while the node is offline", len(f.listBackups("")), 0)
 		equal(t, "overdue", f.schedules()[0].Overdue, true)
 
 		f.a.offline = false
 		f.advance(0)
 		f.advance(0)
-		equal(t, "backups after the node reconnects", len(f.list("")), 1)
+		equal(t, "backups after the node reconnects", len(f.listBackups("")), 1)
 		equal(t, "overdue", f.schedules()[0].Overdue, false)
 
 		// Two servers start after a day of downtime.
@@ -76,25 +76,25 @@ func TestScheduleCatchesUpOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		equal(t, "backups after the downtime", len(f.list("")), 2)
+		equal(t, "backups after the downtime", len(f.listBackups("")), 2)
 
 		f.Clock.Advance(2 * time.Hour)
 		f.check(f.Backups.Reconcile(t.Context()))
-		equal(t, "backups while one is unfinished", len(f.list("")), 2)
+		equal(t, "backups while one is unfinished", len(f.listBackups("")), 2)
 	})
 }
 
 func TestScheduleRecordsWhyItCannotRun(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
+		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
 		f.advance(day)
-		good := f.list("")[0].ID
-		f.succeed(f.Databases.Stop(f.ctx, named("orders")))
+		good := f.listBackups("")[0].ID
+		f.finishSuccessfully(f.Databases.Stop(f.ctx, databaseRequest("orders")))
 		for range 12 {
 			f.advance(day)
 		}
 		contains(t, "error", f.schedules()[0].Backups.Error, "database orders is stopped")
-		all := f.list("")
+		all := f.listBackups("")
 		equal(t, "records", len(all), 11)
 		equal(t, "oldest backup", all[len(all)-1].ID, good)
 	})
@@ -103,21 +103,21 @@ func TestScheduleRecordsWhyItCannotRun(t *testing.T) {
 func TestDeletionWaitsWhileTheFleetIsPaused(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		manual := f.backUp()
-		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
+		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
 		f.pauseAsRestored()
 		f.must(f.Backups.Delete(f.ctx, api.BackupActionRequest{ID: manual.ID}))
 		f.advance(day)
 		f.advance(day)
-		equal(t, "backups, files and copies", [3]int{len(f.list("")), len(f.a.files), f.copies()}, [3]int{2, 3, 3})
+		equal(t, "backups, files and copies", [3]int{len(f.listBackups("")), len(f.a.files), f.countStoredCopies()}, [3]int{2, 3, 3})
 		f.resume()
-		equal(t, "backups, files and copies", [3]int{len(f.list("")), len(f.a.files), f.copies()}, [3]int{1, 1, 1})
+		equal(t, "backups, files and copies", [3]int{len(f.listBackups("")), len(f.a.files), f.countStoredCopies()}, [3]int{1, 1, 1})
 	})
 }
 
 func TestPutSchedule(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		policy := api.BackupPolicy{Cron: "0 3 * * *", TimeZone: "Asia/Tokyo"}
-		f.schedule("nightly", policy)
+		f.putSchedule("nightly", policy)
 		got := f.schedules()[0]
 		equal(t, "keep", got.Keep, api.DefaultBackupKeep)
 		equal(t, "next run", got.NextRunAt, time.Date(2026, 11, 30, 18, 0, 0, 0, time.UTC))
@@ -125,7 +125,7 @@ func TestPutSchedule(t *testing.T) {
 		// Applying the same timing again must not skip a run that is due.
 		f.Clock.Advance(7 * time.Hour)
 		policy.Keep = 2
-		f.schedule("nightly", policy)
+		f.putSchedule("nightly", policy)
 		equal(t, "next run", f.schedules()[0].NextRunAt, got.NextRunAt)
 
 		for want, req := range map[api.Code]api.PutBackupScheduleRequest{
@@ -157,31 +157,31 @@ func TestServerSchedule(t *testing.T) {
 			BackupPolicy: api.BackupPolicy{Cron: "@daily", Keep: 1, Verify: true},
 		}))
 		f.advance(day)
-		id := f.succeed(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"})).BackupID
+		id := f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"})).BackupID
 		f.advance(0)
 		if list := stored(); len(list) != 1 || list[0].ID != id {
 			t.Fatalf("stored backups = %+v, want only %s", list, id)
 		}
 		f.check(f.ServerBackups.Verify(f.ctx, stored()[0], "correct horse"))
-		equal(t, "verification", f.backup(id).Verification.State, api.BackupSucceeded)
+		equal(t, "verification", f.getBackup(id).Verification.State, api.BackupSucceeded)
 
 		f.storage.down = true
-		op := f.finish(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"}))
+		op := f.finishOperation(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"}))
 		contains(t, "error", op.Error, "connection refused")
-		equal(t, "state", f.backup(op.BackupID).State, api.BackupFailed)
+		equal(t, "state", f.getBackup(op.BackupID).State, api.BackupFailed)
 		f.storage.down = false
 
-		// In a restored database, the record of the backup that it came from is still
-		// pending. The server completes that record and writes no new backup.
+		// A server backup contains its own record, which was still pending at the time.
+		// After a restore, the server completes that record and writes no new backup.
 		f.Exec(t, `UPDATE backups SET state = 'pending', copy_state = 'pending', retry_at = 1 WHERE id = $1`, id)
 		f.pauseAsRestored()
 		f.advance(day)
-		equal(t, "state", f.backup(id).State, api.BackupSucceeded)
+		equal(t, "state", f.getBackup(id).State, api.BackupSucceeded)
 		equal(t, "stored backups", len(stored()), 1)
 
 		f.Exec(t, `DELETE FROM backups`)
 		f.check(f.Backups.ScanStorage(f.ctx))
-		equal(t, "kind of a backup found in storage without a record", f.backup(id).Kind, api.BackupRecovered)
+		equal(t, "kind of a backup found in storage without a record", f.getBackup(id).Kind, api.BackupRecovered)
 
 		values := f.Count(t, `FROM vault`)
 		f.must(f.Backups.DeleteSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"}))
@@ -189,7 +189,8 @@ func TestServerSchedule(t *testing.T) {
 	})
 }
 
-// wantAlerts lets the rules' delays pass and checks the firing alerts.
+// wantAlerts advances the clock past the delays of the alert rules, and checks the
+// sorted summaries of the firing alerts. In a summary, "on a" refers to node a.
 func (f *fixture) wantAlerts(want ...string) {
 	f.t.Helper()
 	for range 10 {
@@ -210,7 +211,7 @@ func (f *fixture) wantAlerts(want ...string) {
 func TestBackupAlerts(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		const failed = "A backup, copy or verification failed on a (database orders)"
-		f.schedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
+		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
 		f.storage.down = true
 		f.advance(12 * time.Hour)
 		f.wantAlerts(failed)
@@ -224,14 +225,14 @@ func TestBackupAlerts(t *testing.T) {
 		f.wantAlerts()
 
 		f.storage.down = true
-		f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
 		f.wantAlerts(failed) // the copy of the final backup
 	})
 }
 
-func TestServerBackupAlertIsSeparate(t *testing.T) {
+func TestServerAndNodeBackupsRaiseSeparateAlerts(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.schedule("nightly", api.BackupPolicy{Cron: "@daily"})
+		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily"})
 		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{
 			Name: "server", Server: true, Passphrase: "correct horse", BackupPolicy: api.BackupPolicy{Cron: "@daily"},
 		}))
@@ -255,14 +256,14 @@ func TestDatabaseAlerts(t *testing.T) {
 		f.wantAlerts("A database is full and read-only on a (orders)")
 		report(api.DatabaseStatus{State: api.DatabaseStopped, Message: "out of memory"})
 		f.wantAlerts("A database is down on a (orders)")
-		f.succeed(f.Databases.Stop(f.ctx, named("orders")))
+		f.finishSuccessfully(f.Databases.Stop(f.ctx, databaseRequest("orders")))
 		f.wantAlerts()
 	})
 }
 
 func TestLostDatabaseRaisesAlertAndFailsSchedule(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.schedule("yearly", api.BackupPolicy{Cron: "@yearly"})
+		f.putSchedule("yearly", api.BackupPolicy{Cron: "@yearly"})
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: f.a.ID}))
 		f.a.offline = true // a revoked agent exits
 		f.wantAlerts("A database is down on a (orders)")
@@ -270,9 +271,9 @@ func TestLostDatabaseRaisesAlertAndFailsSchedule(t *testing.T) {
 		f.check(err)
 		contains(t, "error of the schedule", page.Items[0].Backups.Error, "was lost")
 
-		op := f.succeed(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: named("orders")}))
+		op := f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
 		contains(t, "warnings", strings.Join(op.Warnings, "\n"), "schedules are deleted with the database: yearly")
-		_, err = f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{DatabaseActionRequest: named("orders")})
+		_, err = f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")})
 		contains(t, "error of an export", api.AsError(err).Detail, "--backup latest")
 		f.wantAlerts()
 	})
@@ -285,7 +286,7 @@ func TestRestoredServerDoesNotOverwriteServerBackup(t *testing.T) {
 		}))
 		res, err := f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"})
 		f.pauseAsRestored()
-		contains(t, "error", f.finish(res, err).Error, "before the server was restored")
+		contains(t, "error", f.finishOperation(res, err).Error, "before the server was restored")
 		objects, err := f.storage.List(f.ctx, "server")
 		f.check(err)
 		equal(t, "stored backups", len(objects), 0)
@@ -300,6 +301,6 @@ func TestRestoredServerDoesNotOverwriteServerBackup(t *testing.T) {
 		name := res.CreatedAt.Format("server/20060102T150405Z-") + fleetID[:8] + "-" + res.BackupID + ".tar.gz.age"
 		f.check(f.storage.Put(f.ctx, name, strings.NewReader("data"), 4))
 		f.check(f.Backups.ScanStorage(f.ctx))
-		equal(t, "state", f.backup(res.BackupID).State, api.BackupSucceeded)
+		equal(t, "state", f.getBackup(res.BackupID).State, api.BackupSucceeded)
 	})
 }

@@ -29,7 +29,8 @@ func (s *Service) startOnServer(tx *store.Tx, op api.Operation) (api.Operation, 
 	return operation.Create(tx, op)
 }
 
-// passphrase returns the current passphrase of the schedule that took r.
+// passphrase returns the current passphrase of the schedule that created the
+// backup r.
 func (s *Service) passphrase(tx *store.Tx, r backuprecord.Record) (string, error) {
 	passphrase, err := s.cfg.Vault.Get(tx, passphraseKey(r.Schedule))
 	if errors.Is(err, vault.ErrNotFound) {
@@ -116,8 +117,8 @@ func (s *Service) whileLeased(ctx context.Context, id string, work func() error)
 	return work()
 }
 
-// workOnServerBackup does the I/O that r is waiting for. If r is pending, it
-// returns the stored backup.
+// workOnServerBackup deletes, writes or verifies the backup r in backup storage,
+// depending on its state. If r is pending, it returns the stored backup.
 func (s *Service) workOnServerBackup(ctx context.Context, r backuprecord.Record) (b api.Backup, err error) {
 	b = r.API()
 	if r.DeletedAt != 0 {
@@ -142,14 +143,14 @@ func (s *Service) workOnServerBackup(ctx context.Context, r backuprecord.Record)
 	return b, s.cfg.ServerBackups.Verify(ctx, b, passphrase)
 }
 
-// findWritten returns a pending backup if an earlier attempt has stored it, and the
-// zero value if it should be written now.
+// findWritten looks in backup storage for the pending backup r, which an earlier
+// attempt may have written. It returns the zero value if r should be written now.
 //
 // A restored server never writes a backup that was started before the restore. The
-// original server may be writing that backup under the same name, and only its data
-// matches the time in the name.
+// original server may be writing that backup under the same name, and only the
+// original server has the data as of the timestamp in that name.
 func (s *Service) findWritten(ctx context.Context, r backuprecord.Record) (b api.Backup, err error) {
-	var startedHere bool // not before a restore
+	var startedHere bool // the server has not been restored since r was created
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		startedHere, err = event.HistoryComplete(tx, r.CreatedAt)
 		return err
@@ -168,8 +169,9 @@ func (s *Service) findWritten(ctx context.Context, r backuprecord.Record) (b api
 	return b, err
 }
 
-// recordServerWork releases the lease and stores the outcome of the work that the
-// claimed record was waiting for.
+// recordServerWork releases the lease and stores the outcome of
+// [Service.workOnServerBackup]. claimed is the record as it was when the lease was
+// acquired.
 func (s *Service) recordServerWork(tx *store.Tx, claimed backuprecord.Record, b api.Backup, workErr error) error {
 	r, err := backuprecord.Lookup(tx, claimed.ID)
 	if err != nil || r.ID == "" {
@@ -210,7 +212,8 @@ func (s *Service) recordServerWork(tx *store.Tx, claimed backuprecord.Record, b 
 	return s.finishServerOperations(tx, r.ID, failure)
 }
 
-// recordStored stores r as the record of b, which is in backup storage.
+// recordStored marks r as succeeded, with the size, hash and duration of the stored
+// backup b, and records an event.
 func recordStored(tx *store.Tx, r backuprecord.Record, b api.Backup, eventKind string) error {
 	r.State, r.Error, r.Copy = api.BackupSucceeded, "", backuprecord.EndedStep(tx, "")
 	r.SizeBytes, r.SHA256, r.DurationMS = b.SizeBytes, b.SHA256, b.DurationMS

@@ -6,15 +6,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestReplacementTakesOverBackupsAndSchedules(t *testing.T) {
+func TestReplacementNodeTakesOverBackupsAndSchedules(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		policy := api.BackupPolicy{Cron: "@daily", LocalOnly: true, Keep: 1}
-		f.schedule("database", policy)
+		f.putSchedule("database", policy)
 		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{
 			Name: "volume", VolumeID: f.a.addVolume("files"), BackupPolicy: policy,
 		}))
 		run := func(name string) string {
-			return f.succeed(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: name})).BackupID
+			return f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: name})).BackupID
 		}
 		old := map[string]string{"database": run("database"), "volume": run("volume")}
 
@@ -24,7 +24,7 @@ func TestReplacementTakesOverBackupsAndSchedules(t *testing.T) {
 		f.check(f.b.report())
 		f.check(f.a.ReportDatabases(t, api.DatabaseReport{}))
 		for name, id := range old {
-			equal(t, name+" backup is on a node before the replacement reports it", f.backup(id).OnNode, false)
+			equal(t, name+" backup is on a node before the replacement reports it", f.getBackup(id).OnNode, false)
 		}
 
 		f.check(f.a.ReportDatabases(t, api.DatabaseReport{
@@ -32,9 +32,9 @@ func TestReplacementTakesOverBackupsAndSchedules(t *testing.T) {
 		}))
 		f.check(f.a.report())
 		for name, id := range old {
-			equal(t, "node of the "+name+" backup", f.backup(id).Subject.NodeID, f.a.ID)
-			f.succeed(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: id}))
-			equal(t, "node of the next "+name+" backup", f.backup(run(name)).Subject.NodeID, f.a.ID)
+			equal(t, "node of the "+name+" backup", f.getBackup(id).Subject.NodeID, f.a.ID)
+			f.finishSuccessfully(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: id}))
+			equal(t, "node of the next "+name+" backup", f.getBackup(run(name)).Subject.NodeID, f.a.ID)
 			equal(t, name+" backup was deleted by retention", f.a.files[id].content, "")
 		}
 	})

@@ -27,19 +27,19 @@ func (f *fixture) wantTrace(ctx context.Context, want string) {
 	equal(f.t, "commands in the trace", strings.Join(kinds, " "), want)
 }
 
-func TestLaterStepsContinueTheTrace(t *testing.T) {
+func TestAllCommandsOfOperationShareRequestTrace(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		traced := func(digit string) context.Context {
 			parent := "00-" + strings.Repeat(digit, 32) + "-00f067aa0ba902b7-01"
 			return trace.NewContext(f.ctx, trace.Context{Parent: parent})
 		}
 		manual, scheduled, restore := traced("1"), traced("2"), traced("3")
-		f.succeed(f.Backups.BackupDatabase(manual, named("orders")))
+		f.finishSuccessfully(f.Backups.BackupDatabase(manual, databaseRequest("orders")))
 
 		// This backup is uploaded only because the restore on another node needs it.
-		f.schedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
-		id := f.succeed(f.Backups.RunSchedule(scheduled, api.BackupScheduleRequest{Name: "local"})).BackupID
-		f.succeed(f.Backups.CreateDatabase(restore, api.CreateDatabaseRequest{Name: "copy", Node: "b", FromBackup: id}))
+		f.putSchedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
+		id := f.finishSuccessfully(f.Backups.RunSchedule(scheduled, api.BackupScheduleRequest{Name: "local"})).BackupID
+		f.finishSuccessfully(f.Backups.CreateDatabase(restore, api.CreateDatabaseRequest{Name: "copy", Node: "b", FromBackup: id}))
 
 		f.wantTrace(manual, "db.backup backup.upload")
 		f.wantTrace(scheduled, "db.backup")

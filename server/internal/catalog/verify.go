@@ -88,15 +88,18 @@ func recordVerification(tx *store.Tx, id, failure string) error {
 	return backuprecord.RecordEvent(tx, r, kind, r.Verification.Error)
 }
 
-// dueVerifications returns the scheduled backups that are ready to be verified.
-// Verification waits for the off-node copy, because only the copy survives the loss
-// of the node.
+// dueVerifications returns the IDs of the scheduled backups that are ready to be
+// verified. Verification waits for the off-node copy, because only the copy survives
+// the loss of the node.
 func dueVerifications(tx *store.Tx) ([]string, error) {
 	return tx.QueryStrings(`
 		SELECT id FROM backups
 		WHERE auto_verify AND state = 'succeeded' AND copy_state IN ('', 'succeeded') ORDER BY id DESC`)
 }
 
+// planVerification returns a task that starts the automatic verification of a backup,
+// or cancels it if the backup's node or database has been removed. It returns nil
+// while the node is offline or the database is not running.
 func (s *Service) planVerification(tx *store.Tx, backupID string) (*task, error) {
 	r, err := backuprecord.Lookup(tx, backupID)
 	if err != nil || !r.AutoVerify {

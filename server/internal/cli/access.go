@@ -26,8 +26,8 @@ it expires.`,
 				ArgsUsage: "GRANT|USER",
 				Action:    apiAction(revokeGrant),
 				Description: `Online nodes apply the change immediately. An offline node applies it when it
-reconnects, and denies all grants after a week without contact. Existing SSH
-sessions stay open.`,
+reconnects. A node that has not reached the server for a week rejects all granted keys.
+Existing SSH sessions stay open.`,
 			},
 			accessLogCommand(),
 		},
@@ -38,8 +38,9 @@ func grantCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "grant",
 		Usage: "Grant an SSH key access to nodes as a local user",
-		Description: `The grant expires on time even if the node is offline. On each node, USER must
-exist and sshd must be set up as shown by "beckon-agent authorized-keys --help".`,
+		Description: `Each node checks the expiry time itself, so access ends on time even if the node cannot
+reach the server. On each node, the account USER must already exist, and sshd must be
+configured as described in "beckon-agent authorized-keys --help".`,
 		ArgsUsage: "USER",
 		Flags: []urfave.Flag{
 			&urfave.StringFlag{

@@ -100,8 +100,8 @@ func (inv *invocation) reportKeptVolumes(ctx context.Context, app string) {
 }
 
 // runAppCommands calls send, which queues commands, then waits for them and
-// prints the results. Messages refer to the operation by name and suggest
-// statusCmd for checking progress.
+// prints the results. name describes the operation in messages, as in "restart of
+// web". statusCmd is the CLI command that messages suggest for checking progress.
 func runAppCommands(
 	ctx context.Context, inv *invocation, name, statusCmd string,
 	send func(api.WriteOptions) (withRawJSON[appCommands], error),

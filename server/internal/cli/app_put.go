@@ -15,8 +15,11 @@ func putAppCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "put",
 		Usage: "Create a single-service app or replace its spec",
-		Description: `Omitted options are reset to their defaults, except for the placement and rollout
-policy, and the changes are printed. Run "beckon deploy APP" to deploy the app. To
+		Description: `The command saves the app's spec (its configuration) and prints what changed. It does
+not deploy the app; run "beckon deploy APP" afterward.
+
+Options that you omit are reset to their defaults, except that the node selection (such
+as --node) and the rollout options (such as --canary) keep their previous values. To
 change only an environment variable, use "beckon app env set".
 
 To define the app in JSON instead of with options, use --file. The format is that

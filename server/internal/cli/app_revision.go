@@ -27,10 +27,11 @@ func rollbackCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "rollback",
 		Usage: "Roll an app back to an earlier revision",
-		Description: `Deploy the spec, images, files and secret versions of an earlier revision as a new
-revision, and wait as "beckon deploy" does. The default is the most recent earlier
-revision whose rollout completed, so a second rollback undoes the first. The app keeps
-its current placement and rollout policy. Data in volumes is not rolled back.`,
+		Description: `The spec, images, files and secret versions of an earlier revision are deployed as a new
+revision, and the command waits for the rollout. Without --revision, it uses the most
+recent earlier revision whose rollout completed, so a second rollback undoes the first.
+The app keeps its current node selection and rollout options. Data in volumes is not
+rolled back.`,
 		ArgsUsage: "APP",
 		Flags: append([]urfave.Flag{
 			revisionFlag("revision", "Roll back to revision `N` (see \"beckon app history\")"),

@@ -13,6 +13,7 @@ import (
 )
 
 // In the command lines in this file, "~" stands for a space within an argument.
+
 func TestPutApp(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.PutApp, api.PutAppResponse{App: webApp(), Created: true})

@@ -132,8 +132,8 @@ func (inv *invocation) exportAudit(ctx context.Context) (io.ReadCloser, error) {
 	return body, err
 }
 
-// copyJSONLines copies r to stdout, which gets the exact bytes unless it is a
-// terminal.
+// copyJSONLines copies r to stdout. It escapes unprintable characters if stdout is
+// a terminal, and otherwise copies the exact bytes.
 func (inv *invocation) copyJSONLines(r io.Reader) error {
 	if !cmdline.IsTerminal(inv.out) {
 		_, err := io.Copy(inv.out, r)

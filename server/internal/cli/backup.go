@@ -55,18 +55,19 @@ func restoreCommand() *urfave.Command {
 is interrupted, either the old or the restored data is intact. A SQLite backup can
 be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.
 
-To restore a scheduled backup from backup storage, use "latest" as FILE, or its name or
-ID together with --backup-storage. This requires --passphrase-file.`,
+To restore a scheduled backup from backup storage, pass "latest" as FILE. To choose a
+specific backup, pass its name or ID as FILE and set --backup-storage. Both forms require
+--passphrase-file.`,
 		Flags: append(slices.Concat(servercli.DataFlags(false), servercli.StorageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{
 				Name:  "replace",
-				Usage: "Replace existing data, which is moved aside rather than deleted",
+				Usage: "Restore even if the server already has data; the old data is moved aside, not deleted",
 			},
 			&urfave.StringFlag{
 				Name: "audit",
-				Usage: "After restoring, use `FILE` from \"beckon audit export\" to report the " +
-					"changes that the restore undid (default: the audit log of the replaced " +
-					"data)",
+				Usage: "List the changes that were made after the backup, and are therefore lost, by " +
+					"reading `FILE`, the output of \"beckon audit export\" (default: read the audit log " +
+					"of the data being replaced)",
 			},
 		),
 		Action: servercli.MaintenanceAction(localAction(restoreBackup)),

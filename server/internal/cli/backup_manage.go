@@ -22,8 +22,8 @@ func backupSubcommands() []*urfave.Command {
 		{
 			Name:  "verify",
 			Usage: "Check that a backup can be restored",
-			Description: `A database backup is restored into a scratch database, and other backups are read
-in full. The off-node copy is used if there is one.`,
+			Description: `A database backup is restored into a temporary database, and other backups are read
+in full. If the server has a copy of the backup (the off-node copy), that copy is checked.`,
 			ArgsUsage: "BACKUP",
 			Flags:     waitFlags(dataTimeout),
 			Action: apiAction(func(ctx context.Context, inv *invocation) error {
@@ -38,7 +38,7 @@ in full. The off-node copy is used if there is one.`,
 		},
 		{
 			Name:      "remove",
-			Usage:     "Delete a backup and its off-node copy",
+			Usage:     "Delete a backup from its node and from the server's backup storage",
 			ArgsUsage: "BACKUP",
 			Flags:     []urfave.Flag{&urfave.BoolFlag{Name: "yes", Usage: "Do not ask for confirmation"}},
 			Action:    apiAction(removeBackup),
@@ -162,8 +162,8 @@ func removeBackup(ctx context.Context, inv *invocation) error {
 }
 
 // resolveBackup returns the ID of the backup that DATABASE:latest refers to: the
-// newest one that can be restored, other than a safety backup. It returns any
-// other reference unchanged.
+// newest one that can be restored, ignoring the safety backups that are taken before
+// a restore or import. It returns any other reference unchanged.
 func (inv *invocation) resolveBackup(ctx context.Context, ref string) (string, error) {
 	database, ok := strings.CutSuffix(ref, ":"+api.LatestBackup)
 	if !ok || database == "" {
@@ -189,11 +189,16 @@ func (inv *invocation) resolveBackup(ctx context.Context, ref string) (string, e
 		"see: beckon db backups "+database)
 }
 
-const offNodeCopyHelp = `The command waits for the encrypted off-node copy as well. If only the copy
-fails, it prints a warning and exits with 0, and the server retries the copy.`
+const offNodeCopyHelp = `The command also waits until an encrypted copy has reached the server.
+If the backup succeeds but the copy fails, the command prints a warning and exits
+with 0, and the server retries the copy.`
 
 func noWaitCopyFlag() urfave.Flag {
-	return &urfave.BoolFlag{Name: "no-wait-copy", Usage: "Do not wait for a backup's off-node copy"}
+	return &urfave.BoolFlag{
+		Name: "no-wait-copy",
+		Usage: "Do not wait for the backup to be copied " +
+			"from the node to the server's backup storage",
+	}
 }
 
 func backupWaitFlags() []urfave.Flag { return append(waitFlags(dataTimeout), noWaitCopyFlag()) }

@@ -31,8 +31,8 @@ func backupScheduleCommand() *urfave.Command {
 			schedules.command(),
 			{
 				Name:        "run",
-				Usage:       "Take a schedule's backup now",
-				Description: "The backup counts toward the schedule's retention.",
+				Usage:       "Run a scheduled backup now",
+				Description: "The backup counts toward the number of backups that the schedule retains (--keep).",
 				ArgsUsage:   "SCHEDULE",
 				Flags:       backupWaitFlags(),
 				Action: apiAction(func(ctx context.Context, inv *invocation) error {
@@ -106,7 +106,11 @@ reset to their defaults, except that an existing schedule keeps its passphrase.`
 				Name: "keep", Value: api.DefaultBackupKeep, Usage: "Retain the latest `N` successful backups",
 			},
 			&urfave.BoolFlag{Name: "verify", Usage: "Verify each backup"},
-			&urfave.BoolFlag{Name: "local-only", Usage: "Do not copy backups off the node"},
+			&urfave.BoolFlag{
+				Name: "local-only",
+				Usage: "Store backups only on the node, without " +
+					"copying them to the server",
+			},
 			liveFlag(),
 		},
 		Action: apiAction(setSchedule),

@@ -61,8 +61,9 @@ succeeds. An APP argument means that app's latest build.`,
 	}
 }
 
-// fetchBuildFromArg fetches the build that the first argument names. Unlike IDs,
-// app names have no underscores.
+// fetchBuildFromArg fetches the build that the first argument names: a build ID, or an
+// app name for the app's latest build. An ID contains an underscore, so it is never a
+// valid app name.
 func (inv *invocation) fetchBuildFromArg(ctx context.Context) (b withRawJSON[api.Build], err error) {
 	id, err := inv.nameArg()
 	if err != nil {
@@ -229,7 +230,7 @@ func (inv *invocation) buildError(ctx context.Context, b api.Build) error {
 	return cmdline.WithHint(cmdline.Failedf("build %s failed%s", b.ID, reasonSuffix(b.Message)), hint)
 }
 
-// activeRevision returns the newest revision that has not failed everywhere.
+// activeRevision returns the newest revision that has not failed on every node.
 func activeRevision(a api.App) int64 { return cmp.Or(a.Status.FallbackRevision, a.Revision) }
 
 // appBuildFields returns the repository, deployed commits and latest build of an

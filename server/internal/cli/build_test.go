@@ -83,7 +83,7 @@ func TestFailedBuildShowsFailingLinesOnce(t *testing.T) {
 	}
 }
 
-func TestBuildOutlastsDeployCommand(t *testing.T) {
+func TestBuildContinuesAfterDeployCommandExits(t *testing.T) {
 	block := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 	interrupt := func(w http.ResponseWriter, r *http.Request) {
 		syscall.Kill(os.Getpid(), syscall.SIGINT)

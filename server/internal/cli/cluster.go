@@ -25,9 +25,12 @@ func clusterCommand() *urfave.Command {
 		Description: `Connect a cluster with "beckon token create --kubernetes". A cluster is also a node,
 so use "beckon node" to approve, label, rename, revoke or remove it.
 
-The agent reports an inventory of the cluster's resources. A collector is a group of
-resource kinds, such as workloads, that can be paused. A cluster's scope is its access
-tier, paused collectors and excluded namespaces, which determine what is collected.`,
+The agent reports an inventory of the cluster's resources. Resource kinds are grouped
+into collectors; for example, the "workloads" collector includes Deployments and Jobs.
+
+Three settings, together called the cluster's scope, limit what the agent collects: the
+access tier, the collectors that you have paused, and the namespaces that you have
+excluded. Change them with "beckon cluster update".`,
 		Subcommands: []*urfave.Command{
 			listClustersCommand(),
 			{

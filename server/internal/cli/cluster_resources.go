@@ -22,8 +22,9 @@ are nodes, storageclasses, ingressclasses, namespaces, deployments, statefulsets
 daemonsets, jobs, cronjobs, pods, services, ingresses and persistentvolumeclaims.
 The name of a collector, such as workloads, selects all of its kinds.
 
-The list comes from the server's copy, and a warning is printed if that may be out of
-date. In JSON output, check that inventory.state is "current".`,
+The list comes from the inventory stored on the server, not directly from the cluster.
+A warning is printed if the inventory may be out of date. In JSON output, check that
+inventory.state is "current".`,
 		ArgsUsage: "CLUSTER [KIND]",
 		Flags: append([]urfave.Flag{
 			&urfave.StringFlag{
@@ -72,7 +73,8 @@ func listClusterResources(ctx context.Context, inv *invocation) (err error) {
 	})
 }
 
-// newResourceList returns the list of some kinds. The empty kind stands for all.
+// newResourceList returns the request and table columns for listing a cluster's
+// resources of the given kinds. The empty kind stands for all kinds.
 func newResourceList(clusterID string, kinds []api.KubeKind) resourceList {
 	kind := kinds[0]
 	if len(kinds) > 1 {

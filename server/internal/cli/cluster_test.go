@@ -162,7 +162,8 @@ func TestPendingClusterHasNoTier(t *testing.T) {
 	}
 }
 
-// A difference that is not about an app has a placeholder in the APP column.
+// "fleet diff" prints (ingress) or (inventory) in the APP column of a row that is not
+// about an app.
 func TestFleetDiffLabelsIngressAndInventoryRows(t *testing.T) {
 	f := newFakeServer(t)
 	update := api.NodeApp{Action: api.PlacementUpdate, Reason: "why"}
@@ -197,7 +198,7 @@ func TestNodeCommandsOnCluster(t *testing.T) {
 		}
 	}
 	f.run("node set web-1 --reset")
-	checkContains(t, f.lastMutation(), "/settings {}") // the server keeps the scope
+	checkContains(t, f.lastMutation(), "/settings {}") // the server retains the inventory settings
 	code, out, errOut := f.run("node set web-1 --tier 2")
 	checkOutput(t, "node set --tier", code, out, errOut, 2, "",
 		"beckon: web-1 is a Kubernetes cluster; use: beckon cluster update web-1 --tier TIER\n")

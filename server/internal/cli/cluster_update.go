@@ -31,7 +31,8 @@ name several collectors or namespaces, repeat the option or separate them with c
 func scopeFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.IntFlag{
-			Name: "tier", DefaultText: "unchanged", Usage: "Access `TIER`, up to the access.tier of the Helm release",
+			Name: "tier", DefaultText: "unchanged", Usage: "Set the access `TIER`; it cannot exceed " +
+				"the access.tier value of the agent's Helm release",
 		},
 		&urfave.StringSliceFlag{Name: "pause", Usage: "Pause `COLLECTOR`"},
 		&urfave.StringSliceFlag{Name: "resume", Usage: "Resume `COLLECTOR`"},

@@ -303,9 +303,10 @@ func TestCommands(t *testing.T) {
 	checkOutput(t, "command cancel", code, out, errOut, 5, "", "beckon: command already acknowledged\n")
 }
 
-// The server returns at most three items per page. Event 1 has a field unknown
-// to the client, which JSON output must preserve. Results are summarized as the
-// event numbers, "!" for that field, and "+" followed by the next cursor.
+// List commands fetch as many pages as they need. The fake server has seven events
+// and returns at most three per page. Event 1 has a field unknown to the client, which
+// JSON output must preserve. Each expected string lists the event numbers, with "!"
+// after an event that has the unknown field, and then "+" and the next cursor.
 func TestListPagination(t *testing.T) {
 	f := newFakeServer(t)
 	f.mux.HandleFunc("GET "+api.ListEvents.Path, func(w http.ResponseWriter, r *http.Request) {

@@ -18,7 +18,7 @@ func TestCompletesNamesFromAllPages(t *testing.T) {
 	checkOutput(t, "completion", code, out, errOut, 0, lines("web-1", "web-2"), "")
 }
 
-func TestOutputNeverContainsRemoteEscapes(t *testing.T) {
+func TestOutputSanitizesTerminalEscapesFromServer(t *testing.T) {
 	const hostile = "marker\x1b[2J\x1b]0;title\a\x1bc\u009b31m\u202e\x7f\r\b"
 	f := newFakeServer(t)
 	node := api.Node{Name: hostile, AgentVersion: hostile, Labels: map[string]string{hostile: hostile}}

@@ -19,7 +19,7 @@ import (
 )
 
 func backupDatabaseCommand() *urfave.Command {
-	c := databaseOperationCommand("backup", "Back up a database and copy the backup off its node",
+	c := databaseOperationCommand("backup", "Back up a database and copy the backup to the server",
 		api.BackupDatabase, backupWaitFlags())
 	c.Description = "The database keeps running.\n\n" + offNodeCopyHelp
 	return c
@@ -53,8 +53,8 @@ func restoreDatabaseCommand() *urfave.Command {
 		Description: `BACKUP is a backup ID, "latest" for the database's newest backup, or OTHER:latest for
 the newest backup of the database OTHER.
 
-The current data is first saved in a safety backup, which "latest" never selects. If
-the restore fails, the database is unchanged.`,
+The current data is backed up first. This safety backup is ignored when "latest" is
+resolved. If the restore fails, the database is unchanged.`,
 		ArgsUsage: "DATABASE BACKUP",
 		Flags:     destructiveFlags(api.BackupSafety),
 		Action: databaseAction(func(ctx context.Context, inv *invocation, name string) error {
@@ -267,7 +267,8 @@ func exportCommandLine(op api.Operation) string {
 	return "beckon db export " + op.Subject.Database + " FILE --backup " + op.BackupID
 }
 
-// pipeWriter turns a closed stdout pipe, which [cmdline.Run] ignores, into an error.
+// pipeWriter returns an error if the reader of the stdout pipe has closed it.
+// [cmdline.Run] normally ignores writes to a closed pipe.
 type pipeWriter struct{ w io.Writer }
 
 // Write implements [io.Writer].

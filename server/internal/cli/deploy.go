@@ -43,14 +43,17 @@ failures.
 Relative bind mounts are uploaded and stored encrypted, even with --dry-run. To
 exclude files, list them in .beckonignore in the project or mounted directory.
 
-If the deploy must fetch a git repository, or build or mirror an image, it starts with
-a build and prints its log. A failed build changes nothing. The build continues if you
-interrupt the command, and counts toward the timeout only if you set --timeout.
+If the deploy must fetch a git repository, build an image or copy one (--mirror), it
+first runs a build and prints the build log. A failed build changes nothing. The build
+continues if you interrupt the command. The default timeout starts after the build, but
+an explicit --timeout includes the build time.
 
-The options listed below from --strategy through --min-ready require --build. Omitted
-options keep their values from the previous deploy, and "" resets a build option. A
-repeatable option, such as --env or --build-arg, replaces the whole previous list. With
---route, the default --port is 8080.
+With --build, you deploy a single service without a Compose file, and configure it with
+--strategy and the options that follow it in the list below. These options require
+--build. If you omit one, it keeps its value from the previous deploy. To restore the
+default of a build setting, pass "", as in --target "". A repeatable option, such as --env
+or --build-arg, replaces all of its previous values. If you use --route without --port,
+requests go to port 8080.
 
 With --git, --file is a path in the repository, and --env-file is a local file whose
 variables are saved with the app.`,
@@ -65,10 +68,11 @@ variables are saved with the app.`,
 // Help for --file-conflicts. A rollback reads no local files, so "local" selects
 // the file that was uploaded for the earlier revision.
 const (
-	deployConflictsUsage = "If a file in a writable mount changed both locally and on the node, " +
-		"keep this `COPY`: local or node"
-	rollbackConflictsUsage = "If the rollback would replace a file that was modified in a writable mount, " +
-		"keep this `COPY`: local (from the earlier revision) or node"
+	deployConflictsUsage = "Choose which `COPY` to keep if a file in a writable bind mount changed " +
+		"both locally and on the node: \"local\" or \"node\""
+	rollbackConflictsUsage = "Choose which `COPY` to keep if the rollback would overwrite a file " +
+		"that changed on the node in a writable bind mount: \"local\" (the earlier " +
+		"revision's file) or \"node\""
 )
 
 func fileConflictsFlag(usage string) urfave.Flag {

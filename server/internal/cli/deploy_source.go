@@ -28,7 +28,11 @@ func sourceFlags() []urfave.Flag {
 			Usage: "Copy the app's images into the built-in registry on each deploy; --mirror=false disables it",
 		},
 		&urfave.BoolFlag{Name: "no-cache", Usage: "Rebuild every image without using the cache"},
-		&urfave.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "Show only the log lines of a failure"},
+		&urfave.BoolFlag{
+			Name: "quiet", Aliases: []string{"q"},
+			Usage: "Do not stream the build log; " +
+				"if the build fails, print only the lines that show the failure",
+		},
 	}
 }
 
@@ -42,8 +46,9 @@ func singleServiceFlags() []urfave.Flag {
 		text("dockerfile", "`PATH` of the Dockerfile in the source directory", "Dockerfile"),
 		text("target", "Dockerfile `STAGE` to build", "the last one"),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
-			Name:  "build-arg",
-			Usage: "Set the build argument `KEY[=VALUE]`, by default from your environment; \"\" removes all",
+			Name: "build-arg",
+			Usage: "Set the build argument `KEY[=VALUE]`; without VALUE, it is read from your " +
+				"environment; \"\" removes all build arguments",
 		}),
 		text("install-cmd", "Shell `COMMAND` that installs a static site's dependencies", "detected"),
 		text("build-cmd", "Shell `COMMAND` that builds a static site", "detected"),

@@ -239,7 +239,7 @@ func TestPollDoesNotSleepBetweenLongPolls(t *testing.T) {
 	})
 }
 
-func TestDeployReadsProject(t *testing.T) {
+func TestDeployBuildsRequestFromProjectFilesAndFlags(t *testing.T) {
 	const document = "name: web\nx-beckon: {placement: {node: a}}\nservices: {s: {image: 'x:${WEB_TAG}'}}"
 	t.Chdir(writeTree(t, map[string]string{
 		"compose.yaml": document,

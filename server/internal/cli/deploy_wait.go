@@ -128,8 +128,9 @@ func (r *deployResult) singleNode() bool {
 		rollout.State != api.RolloutPaused && rollout.State != api.RolloutRolledBack
 }
 
-// refresh reloads the rollout as soon as it stops, or when the next progress
-// update is due. With many nodes, it loads deployments only at the end.
+// refresh waits until the rollout stops running or the next progress update is due,
+// and reloads it. With many nodes, it loads the deployments only once the rollout
+// has stopped.
 func (r *deployResult) refresh(ctx context.Context, inv *invocation) error {
 	rollout, err := inv.pollRollout(ctx, r.Rollout.Value.ID)
 	if err != nil {
@@ -160,7 +161,7 @@ func (r *deployResult) loadDeployments(ctx context.Context, inv *invocation) err
 	}
 	latest := map[string]withRawJSON[api.Deployment]{}
 	for _, d := range slices.Backward(page.Items) {
-		// A removed app with the same name had the same revision numbers.
+		// Check the time too: a removed app of the same name may have used this revision number.
 		if d.Value.Revision == r.Revision && !d.Value.CreatedAt.Before(r.Rollout.Value.CreatedAt) {
 			latest[d.Value.NodeID] = d
 		}

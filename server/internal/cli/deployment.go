@@ -106,13 +106,13 @@ func deploymentFields(inv *invocation, d api.Deployment) []field {
 		fields = append(fields, field{"offline since", inv.timestamp(d.NodeOfflineSince)})
 	}
 	if len(d.Secrets) > 0 {
-		fields = append(fields, field{"secret versions", formatVersions(d.Secrets)})
+		fields = append(fields, field{"secret versions", formatSecretVersions(d.Secrets)})
 	}
 	return append(fields, field{"message", d.Message})
 }
 
-// formatVersions returns a sorted list such as "db version 2, mail version 1".
-func formatVersions(m map[string]int64) string {
+// formatSecretVersions returns a sorted list such as "db version 2, mail version 1".
+func formatSecretVersions(m map[string]int64) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		parts = append(parts, fmt.Sprintf("%s version %d", name, m[name]))

@@ -1,6 +1,7 @@
 // Package cli implements the commands of the beckon binary, which [NewApp] lists.
-// Most are clients of the operator API. Package servercli runs the server, and gives
-// the backup FILE, restore and check commands in backup.go direct access to its data.
+// Most are clients of the operator API. The exceptions use package servercli, which
+// runs the server and lets "beckon backup FILE", "beckon restore" and "beckon check"
+// (in backup.go) access the server's data directly.
 //
 // A file is named after its command: node.go has "beckon node", and node_drain.go has
 // "beckon node drain". The commands share these files:

@@ -21,8 +21,9 @@ func doctorCommand() *urfave.Command {
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "last", Usage: "Show the latest report without running new checks"},
 			&urfave.DurationFlag{
-				Name:        "stream-duration",
-				Usage:       "`DURATION` to hold test streams open to detect proxy timeouts, up to 1m",
+				Name: "stream-duration",
+				Usage: "Keep test connections open for `DURATION` (at most 1m) to detect " +
+					"proxies that close long-lived connections",
 				DefaultText: "20s",
 			},
 			&urfave.DurationFlag{

@@ -9,7 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// flagsByField lists the request fields whose flag is not named after them.
+// flagsByField maps a request's JSON field to the CLI flag that sets it, for flags
+// whose names cannot be derived from the field name.
 var flagsByField = map[string]string{
 	"allowed_apps":    "allow",
 	"gateway_labels":  "mesh-gateway-label",

@@ -31,7 +31,7 @@ no automatic changes until you run "beckon fleet resume".`,
 
 func fleetDiffCommand() *urfave.Command {
 	differences := list[api.ListDifferencesRequest, api.Difference]{
-		usage:    "List differences from the desired state and the server's planned actions",
+		usage:    "List how nodes differ from the desired state, and what the server plans to do",
 		endpoint: api.ListDifferences,
 		request: func(_ *invocation, pageReq api.PageRequest) api.ListDifferencesRequest {
 			return api.ListDifferencesRequest{PageRequest: pageReq}

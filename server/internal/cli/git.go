@@ -136,8 +136,9 @@ be shown again. The URL stays the same when you repeat the command.`,
 				Flags: []urfave.Flag{
 					&urfave.BoolFlag{Name: "secret-stdin", Usage: "Read the secret from stdin instead of generating one"},
 					&urfave.BoolFlag{
-						Name:  "allow-host-access",
-						Usage: "Let a push deploy settings that give root access to the node; requires an admin token",
+						Name: "allow-host-access",
+						Usage: "Allow deploys triggered by this webhook to use settings that give " +
+							"root access to the node, such as privileged containers; requires an admin token",
 					},
 				},
 				Action: withApp(setWebhook),

@@ -147,7 +147,7 @@ func nodeWarnings(deployments []api.Deployment) []string {
 // imageDifferences returns a warning for each service whose nodes use different
 // images for the same revision.
 func imageDifferences(deployments []api.Deployment) (warnings []string) {
-	groups := map[string]map[string][]string{} // node names by subject and image
+	groups := map[string]map[string][]string{} // "service S of revision N" -> image -> node names
 	for _, d := range deployments {
 		for service, image := range d.Images {
 			subject := fmt.Sprintf("service %s of revision %d", service, d.Revision)
@@ -168,7 +168,8 @@ func imageDifferences(deployments []api.Deployment) (warnings []string) {
 	return warnings
 }
 
-// formatNodeGroups returns a "NODES: KEY" line for each of the first few keys.
+// formatNodeGroups returns a "NODES: TEXT" line for each of the first few entries of
+// nodes, which maps a text, such as a warning, to the names of the nodes it applies to.
 func formatNodeGroups(nodes map[string][]string) (lines []string) {
 	for i, key := range slices.Sorted(maps.Keys(nodes)) {
 		if i == maxDetailedNodes {

@@ -34,7 +34,7 @@ type invocation struct {
 	style        terminal.Style // for out
 	bar          *terminal.Bar  // nil unless info is a terminal
 	json         bool
-	lastProgress map[string]string // last progress key reported for each subject
+	lastProgress map[string]string // by subject, the key last passed to reportIfChanged
 	warnings     []string          // warnings printed so far
 }
 
@@ -187,7 +187,8 @@ func call[Req, Res any](
 	return res, requestError(ctx, err)
 }
 
-// requestError converts the error of a request as [call] describes.
+// requestError returns nil, API errors and errors after cancellation unchanged. It
+// reports any other error as an unreachable server.
 func requestError(ctx context.Context, err error) error {
 	if _, isAPIError := errors.AsType[*api.Error](err); err == nil || isAPIError || ctx.Err() != nil {
 		return err
@@ -250,7 +251,8 @@ func labelFlag(usage string) urfave.Flag {
 	return &urfave.StringSliceFlag{Name: "label", Usage: usage}
 }
 
-// nonemptyItems returns the values of a repeatable flag for which "" means none.
+// nonemptyItems returns the values of a repeatable flag without the empty strings,
+// which users pass to specify an empty list.
 func (inv *invocation) nonemptyItems(flag string) []string {
 	return slices.DeleteFunc(slices.Clone(inv.StringSlice(flag)), func(item string) bool { return item == "" })
 }

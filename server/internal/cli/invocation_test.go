@@ -126,7 +126,7 @@ func newTLSServer(t *testing.T) (*fakeServer, seal.Pin) {
 	return f, seal.PinOf(ca)
 }
 
-func TestPin(t *testing.T) {
+func TestServerIsVerifiedByCAFingerprint(t *testing.T) {
 	f, pin := newTLSServer(t)
 	stub(f, api.GetStatus, api.Status{Version: "9"})
 	stub(f, api.ListApps, api.Page[api.App]{})

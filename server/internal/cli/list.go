@@ -44,7 +44,8 @@ func pageFlags() []urfave.Flag {
 // appCommand is like command, for a list that takes an app as its argument.
 func (l list[Req, T]) appCommand(name string) *urfave.Command { return l.commandWithArgs(name, "APP") }
 
-// commandWithArgs is like command, for a list whose first argument is a name.
+// commandWithArgs is like command, but returns a subcommand with the given name
+// whose first argument is a resource name.
 func (l list[Req, T]) commandWithArgs(name, argsUsage string) *urfave.Command {
 	c := l.command()
 	c.Name, c.ArgsUsage = name, argsUsage

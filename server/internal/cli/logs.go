@@ -43,7 +43,8 @@ func logsCommand() *urfave.Command {
 const (
 	// logIdleTimeout is how long a stream may go without data or a keepalive.
 	logIdleTimeout = 5 * api.Keepalive / 2
-	// maxLogPositions limits the resume positions so that they fit in a URL.
+	// maxLogPositions limits the number of instances for which a reconnecting client
+	// sends the position of the last line received, so that the positions fit in a URL.
 	maxLogPositions = 200
 )
 
@@ -197,7 +198,7 @@ func (v *logView) printLine(out *bufio.Writer, data []byte) error {
 	return err
 }
 
-// updateResumePosition notes l as the latest line of its instance.
+// updateResumePosition records l as the latest line of its instance.
 func (v *logView) updateResumePosition(l api.AppLogLine) {
 	v.multiNode = v.multiNode || v.node != "" && v.node != l.Node
 	v.node, v.latest[l.InstanceID] = l.Node, l

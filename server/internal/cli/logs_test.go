@@ -107,7 +107,7 @@ func TestLogsErrors(t *testing.T) {
 		"", "beckon: --since: invalid duration \"-1m\" (examples: 30d, 8h, 90s)\n")
 }
 
-func TestLogsNameServicesAndReplicas(t *testing.T) {
+func TestLogsPrefixLinesWithNodeServiceAndReplica(t *testing.T) {
 	for _, c := range []struct {
 		args     string
 		replicas int

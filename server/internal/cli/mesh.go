@@ -75,7 +75,8 @@ func showMeshStatus(ctx context.Context, inv *invocation) (err error) {
 	if s.Nodes, err = inv.meshNodes(ctx, name); err != nil {
 		return err
 	}
-	// Gateway labels can leave a member unserved, which only the full list of tunnels shows.
+	// A gateway with labels serves only the nodes that match them, so a node may have no
+	// gateway. Detecting that requires the full list of tunnels.
 	hasLabels := slices.ContainsFunc(values(s.Nodes), func(n api.NodeMesh) bool {
 		return len(n.Settings.GatewayLabels) > 0
 	})
@@ -252,8 +253,8 @@ func (inv *invocation) printMeshTable(noun, header string, rows [][]string, tota
 	return printSection(inv, header, rows)
 }
 
-// warnAboutUnservedMembers names the members that have no tunnel. tunnels must
-// include every tunnel of nodes.
+// warnAboutUnservedMembers warns about mesh nodes, other than gateways, that have no
+// tunnel to a gateway. tunnels must include every tunnel of the given nodes.
 func (inv *invocation) warnAboutUnservedMembers(nodes []api.NodeMesh, tunnels []api.MeshTunnel) {
 	served := map[string]bool{}
 	for _, t := range tunnels {

@@ -171,7 +171,8 @@ var (
 	}
 )
 
-// stubTunnels serves tunnels on one page, honoring the state filter and any small limit.
+// stubTunnels serves tunnels on one page. It applies the request's state filter, and
+// its limit if that is below api.MaxPage.
 func stubTunnels(f *fakeServer, tunnels ...api.MeshTunnel) {
 	stub(f, api.ListMeshTunnels, func(w http.ResponseWriter, r *http.Request) {
 		state := api.PeerState(r.URL.Query().Get("state"))
@@ -227,7 +228,9 @@ func TestMeshStatusWarnsAboutUnservedMembers(t *testing.T) {
 	shop := appliedMesh("shop", memberSettings, api.MeshConfigured, "")
 	nodes := []api.NodeMesh{shop, appliedMesh("vps", gatewaySettings, api.MeshConfigured, "")}
 	var tunnels []api.MeshTunnel
-	for i := range maxMeshRows + 1 { // a member is served even if its tunnel is omitted
+	// Exceed the table's row limit. A member whose tunnel is not shown still has a
+	// gateway, so it must not cause a warning.
+	for i := range maxMeshRows + 1 {
 		name := fmt.Sprint("node-", i)
 		nodes = append(nodes, appliedMesh(name, memberSettings, api.MeshConfigured, ""))
 		tunnels = append(tunnels, api.MeshTunnel{Gateway: "vps", Node: name, State: api.PeerConnected})

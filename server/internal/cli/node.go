@@ -71,8 +71,8 @@ func nodeCommand() *urfave.Command {
 				Name:  "approve",
 				Usage: "Approve a node so that it can receive commands",
 				Description: `Get the approval code from the machine: it appears in the join output, the agent log
-and "beckon-agent status". The code proves that this machine, and not someone who
-obtained the join token, is the one that joined.
+and "beckon-agent status". The code proves that you are approving your own machine,
+and not one that joined with a stolen token.
 
 For a Kubernetes cluster, the code is in the log of the agent's pod. "beckon cluster
 show" prints the kubectl command that reads it.`,
@@ -95,14 +95,15 @@ show" prints the kubectl command that reads it.`,
 			removeNodeCommand(),
 			{
 				Name:  "allow-signed",
-				Usage: "Allow request signatures instead of mutual TLS for a node",
+				Usage: "Allow signed requests from a node whose proxy blocks mutual TLS",
 				Description: `Use this for a node behind a TLS-intercepting proxy. Client certificates cannot pass
-through such a proxy, so the node authenticates by signing its requests. The agent
-must also trust the proxy: "beckon-agent run --proxy-ca FILE".`,
+through such a proxy, so the node authenticates with signed requests instead. The agent
+must also trust the proxy's CA: "beckon-agent run --proxy-ca FILE".`,
 				ArgsUsage: "NODE",
 				Flags: []urfave.Flag{&urfave.BoolFlag{
-					Name:  "disable",
-					Usage: "Require a client certificate again",
+					Name: "disable",
+					Usage: "Reject signed requests and require a client certificate again, unless " +
+						"the server runs with --allow-signed",
 				}},
 				Action: apiAction(allowSigned),
 			},

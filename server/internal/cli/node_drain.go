@@ -13,9 +13,10 @@ func drainNodeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "drain",
 		Usage: "Cordon a node and move its apps away",
-		Description: `Wait until the node has no apps. An app is removed only when it is healthy on another
-node, and its volumes stay behind. If an app cannot move, print the reason and exit
-with code 1. The node keeps draining until you run "beckon node uncordon".`,
+		Description: `The command waits until the node has no apps. An app is removed from the node only once
+it is healthy on another node. Volumes are not moved. If an app cannot be moved, the
+command prints the reason and exits with code 1. The node keeps draining until you run
+"beckon node uncordon".`,
 		ArgsUsage: "NODE",
 		Flags:     append(waitFlags(deployTimeout), nodeDryRunFlag()),
 		Action:    apiAction(drainNode),

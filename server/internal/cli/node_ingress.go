@@ -29,7 +29,8 @@ func ingressFlags() []urfave.Flag {
 		text("ingress-http", "Listen for HTTP on `ADDR`, as [IP]:PORT", defaults.HTTPAddress),
 		text("ingress-https", "Listen for HTTPS on `ADDR`, as [IP]:PORT", defaults.HTTPSAddress),
 		text("ingress-image", "Caddy `IMAGE` to run if the node has no recent caddy binary", defaults.Image),
-		text("ingress-retry-timeout", "`DURATION` that a request waits for a ready instance, up to 5m",
+		text("ingress-retry-timeout", "If an app has no ready instance, hold requests for up to "+
+			"`DURATION` (at most 5m)",
 			fmt.Sprintf("%ds", defaults.RetryTimeoutS)),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "ingress-trusted-proxy", Usage: "Trust X-Forwarded-* headers from load balancers in `CIDR`",

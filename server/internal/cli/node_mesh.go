@@ -18,16 +18,19 @@ func meshFlags() []urfave.Flag {
 	}
 	return []urfave.Flag{
 		&urfave.BoolFlag{
-			Name:  "mesh",
-			Usage: "Join the WireGuard mesh, so that gateways serve the node's routes; --mesh=false leaves it",
+			Name: "mesh",
+			Usage: "Add the node to the WireGuard mesh, so that gateway nodes can forward requests " +
+				"to its apps; --mesh=false removes the node",
 		},
 		&urfave.BoolFlag{
-			Name:  "mesh-gateway",
-			Usage: "Also serve the routes of other mesh nodes; implies --mesh and --ingress",
+			Name: "mesh-gateway",
+			Usage: "Make the node a gateway, which forwards requests to apps on other mesh nodes; " +
+				"implies --mesh and --ingress",
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
-			Name:  "mesh-gateway-label",
-			Usage: "Serve only the mesh nodes that match every `KEY=VALUE` label; \"\" serves all of them",
+			Name: "mesh-gateway-label",
+			Usage: "Have this gateway forward only to mesh nodes that match every `KEY=VALUE` label; " +
+				"\"\" selects all mesh nodes",
 		}),
 		text("mesh-endpoint", "`HOST[:PORT]` at which peers reach the node over UDP", "detected for a gateway"),
 		text("mesh-port", "UDP `PORT` to listen on",
@@ -37,7 +40,8 @@ func meshFlags() []urfave.Flag {
 }
 
 // applyMeshFlags overwrites the fields of s whose flags are set, and validates the
-// result. Leaving the mesh ends the gateway role, which clears its labels.
+// result. A node that leaves the mesh stops being a gateway, and a node that is not a
+// gateway loses its gateway labels.
 func (inv *invocation) applyMeshFlags(s *api.MeshSettings) (err error) {
 	if inv.IsSet("mesh") {
 		s.Enabled = inv.Bool("mesh")
@@ -90,7 +94,8 @@ func setNodeMesh(ctx context.Context, inv *invocation, name string) error {
 	if err != nil {
 		return err
 	}
-	// A node must have ingress enabled for as long as it is a gateway.
+	// A node must have ingress enabled for as long as it is a gateway, so the order of
+	// the two updates matters. The first mesh argument only selects the JSON output.
 	if mesh.settings.Gateway {
 		ingress.settings.Enabled = true
 		return inv.updateComponents(ctx, name, mesh, ingress, mesh)

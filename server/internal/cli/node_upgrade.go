@@ -27,7 +27,7 @@ func upgradeNodesCommand() *urfave.Command {
 		Description: `Upgrades the named nodes and those that match --label, or all nodes by default.
 The version must be in "beckon release list", and may be older than the current one.
 
-A node on which the new version fails returns to the previous one, and the rollout
+If the new version fails on a node, that node rolls back its agent and the rollout
 pauses. An offline node upgrades when it reconnects. The exit code is nonzero if the
 rollout pauses or a node fails.`,
 		ArgsUsage: "[NODE...]",

@@ -17,7 +17,11 @@ func placementFlags() []urfave.Flag {
 		&urfave.StringFlag{Name: "node", Usage: "Run the app on `NODE`"},
 		labelFlag("Run the app on active nodes that match every given `KEY=VALUE` label"),
 		&urfave.IntFlag{Name: "count", Usage: "Run the app on only `N` of the matching nodes"},
-		&urfave.StringFlag{Name: "spread", Usage: "Spread the --count nodes across the values of the label `KEY`"},
+		&urfave.StringFlag{
+			Name: "spread",
+			Usage: "With --count, spread the app across nodes that " +
+				"have different values of the label `KEY`, such as a zone",
+		},
 	}
 }
 
@@ -59,12 +63,18 @@ func (inv *invocation) placement(ctx context.Context, app string, p api.Placemen
 // rolloutFlags returns the flags that [invocation.rolloutPolicy] reads.
 func rolloutFlags() []urfave.Flag {
 	return []urfave.Flag{
-		&urfave.IntFlag{Name: "canary", Usage: "Update `N` nodes first; 0 disables the canary", DefaultText: "1"},
+		&urfave.IntFlag{
+			Name: "canary",
+			Usage: "Update `N` nodes as a canary before the other nodes; " +
+				"0 disables the canary", DefaultText: "1",
+		},
 		&urfave.StringFlag{
-			Name: "max-parallel", Usage: "Update `N` nodes, or N% of them, per batch", DefaultText: "10%",
+			Name: "max-parallel", Usage: "Update `N` nodes per batch; N is a number or a percentage, such as 25%",
+			DefaultText: "10%",
 		},
 		&urfave.DurationFlag{
-			Name: "min-healthy", Usage: "`DURATION` a batch must stay healthy before the next one", DefaultText: "10s",
+			Name: "min-healthy", Usage: "Start the next batch only after the updated nodes have been " +
+				"healthy for `DURATION`", DefaultText: "10s",
 		},
 		&urfave.IntFlag{Name: "max-failures", Usage: "Stop the rollout once `N` nodes have failed", DefaultText: "1"},
 		&urfave.StringFlag{

@@ -16,8 +16,9 @@ func dryRunFlag() urfave.Flag {
 	return &urfave.BoolFlag{Name: "dry-run", Usage: "Print the plan without changing the app"}
 }
 
-// showPlan prints the plan for req: to stdout as the result of --dry-run, and
-// otherwise to stderr with the progress messages.
+// showPlan requests and prints the plan for req. With --dry-run, the plan is the
+// command's result and goes to stdout. Otherwise it goes to stderr, like the progress
+// messages.
 func (inv *invocation) showPlan(ctx context.Context, req api.PlanAppRequest) (api.Plan, error) {
 	res, err := call(ctx, inv, api.PlanApp, req)
 	if err != nil {
@@ -27,7 +28,9 @@ func (inv *invocation) showPlan(ctx context.Context, req api.PlanAppRequest) (ap
 	inv.warn(plan.Warnings...)
 	if !inv.Bool("dry-run") {
 		inv.infof("%s\n", formatPlan(req.App, plan))
-		if plan.RemovedCount > 0 { // the plan lists these nodes, so suppress the deploy's warning
+		if plan.RemovedCount > 0 {
+			// The plan already lists the nodes that lose the app. Mark the warning about
+			// them as printed, so that the deploy does not repeat it.
 			inv.warnings = append(inv.warnings, plan.RemovalWarning())
 		}
 		return plan, nil

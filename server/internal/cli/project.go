@@ -173,8 +173,9 @@ func validateCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "validate",
 		Usage: "Check a Compose file without contacting the server",
-		Description: `Report unsupported keys and settings that give root-equivalent host access, such as
-privileged. Missing local files, such as an env_file, are only warnings.
+		Description: `The command reports Compose keys that Beckon does not support. It also reports settings
+that give root-equivalent access to the host, such as "privileged: true". A missing local
+file, such as an env_file, causes a warning instead of an error.
 The default file is compose.yaml.`,
 		ArgsUsage: "[APP]",
 		Flags:     projectFlags(),

@@ -49,8 +49,9 @@ func releaseCommand() *urfave.Command {
 server imports the release that is bundled with it. "beckon node upgrade" moves nodes
 to any release.
 
-The install command from "beckon token create" uses the default release: the bundled
-one, or else the one with the server's version, or else the most recently added.`,
+The install command from "beckon token create" installs the default release. This is the
+first of the following that exists: the bundled release, the release with the same
+version as the server, or the most recently added release.`,
 		Subcommands: []*urfave.Command{
 			{
 				Name:      "add",

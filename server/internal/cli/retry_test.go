@@ -49,7 +49,7 @@ func TestRetriesEndAtTimeout(t *testing.T) {
 	}
 }
 
-func TestWriteWithoutKeyIsNotRetried(t *testing.T) {
+func TestWriteWithoutIdempotencyKeyIsNotRetried(t *testing.T) {
 	f := newFakeServer(t)
 	stub(f, api.CreateSignInLink, abortResponse, api.SignInLink{})
 	if code, _, errOut := f.run("console"); code != 6 || len(f.requests) != 1 {

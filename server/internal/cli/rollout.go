@@ -177,8 +177,8 @@ func (inv *invocation) pollRollout(ctx context.Context, id string) (withRawJSON[
 	return call(ctx, inv, api.GetRollout, api.RolloutRequest{Rollout: id, Wait: longPollWait(time.Now())})
 }
 
-// followRollout reports a rollout's progress while it runs, until the limit, and
-// returns its latest state.
+// followRollout reports a rollout's progress until it stops running or the wait
+// times out, and returns its latest state.
 func (inv *invocation) followRollout(
 	ctx context.Context, limit waitLimit, res withRawJSON[api.Rollout],
 ) (withRawJSON[api.Rollout], error) {

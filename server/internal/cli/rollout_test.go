@@ -11,7 +11,7 @@ import (
 
 type nodeCounts = map[api.RolloutNodeState]int
 
-func fleetRollout(state api.RolloutState, counts nodeCounts) api.Rollout {
+func largeRollout(state api.RolloutState, counts nodeCounts) api.Rollout {
 	r := rolloutOf()
 	r.State, r.Nodes, r.Counts = state, 5000, counts
 	return r
@@ -32,8 +32,8 @@ func manyDeployments(n int) (items []api.Deployment) {
 
 func TestDeploySummarizesManyNodes(t *testing.T) {
 	f := newDeployServer(t)
-	started := fleetRollout(api.RolloutRunning, nodeCounts{"updating": 1})
-	ended := fleetRollout(api.RolloutCompleted, nodeCounts{"succeeded": 4893, "failed": 100, "offline": 7})
+	started := largeRollout(api.RolloutRunning, nodeCounts{"updating": 1})
+	ended := largeRollout(api.RolloutCompleted, nodeCounts{"succeeded": 4893, "failed": 100, "offline": 7})
 	ended.Failures = []api.FailureGroup{{Cause: "out of memory", Count: 100, Nodes: []string{"a", "b"}}}
 	stub(f, api.DeployApp, api.DeployAppResponse{Revision: 4, Rollout: started})
 	stub(f, api.GetRollout, ended)
@@ -69,7 +69,7 @@ func TestRolloutExitCodes(t *testing.T) {
 		{api.RolloutSuperseded, nil, 1, "follow the newer rollout"},
 		{api.RolloutRunning, nodeCounts{"offline": 5000}, 8, "waiting for a node to reconnect"},
 	} {
-		f, r := newDeployServer(t), fleetRollout(tt.state, tt.counts)
+		f, r := newDeployServer(t), largeRollout(tt.state, tt.counts)
 		stub(f, api.DeployApp, api.DeployAppResponse{Revision: 4, Rollout: r})
 		stub(f, api.GetRollout, r)
 		for _, line := range []string{"deploy web", "rollout status web --watch"} {
@@ -128,7 +128,7 @@ func TestAppShowSummarizesManyNodes(t *testing.T) {
 		items[i].Revision, items[i].State = 3, api.DeploymentDegraded
 	}
 	stub(f, api.GetApp, webApp())
-	stub(f, api.GetRollout, fleetRollout(api.RolloutPaused, nodeCounts{"succeeded": 4900}))
+	stub(f, api.GetRollout, largeRollout(api.RolloutPaused, nodeCounts{"succeeded": 4900}))
 	stub(f, api.ListDeployments, deploymentPage(items...), deploymentPage())
 	code, out, errOut := f.run("app show web")
 	if code != 0 || strings.Count(out+errOut, "\n") > 40 {
@@ -142,7 +142,7 @@ func TestAppShowReadsOnePagePerState(t *testing.T) {
 	f, items := newFakeServer(t), manyDeployments(api.MaxPage)
 	items[0].Revision = 3
 	stub(f, api.GetApp, webApp())
-	stub(f, api.GetRollout, fleetRollout(api.RolloutCompleted, nodeCounts{"succeeded": 5000}))
+	stub(f, api.GetRollout, largeRollout(api.RolloutCompleted, nodeCounts{"succeeded": 5000}))
 	stub(f, api.ListDeployments, api.Page[api.Deployment]{Items: items, Next: "more"}, deploymentPage())
 	code, out, errOut := f.run("app show web")
 	if code != 0 || strings.Contains(out, "on revision") {
@@ -151,7 +151,8 @@ func TestAppShowReadsOnePagePerState(t *testing.T) {
 	checkContains(t, errOut, "a sample of 200 deployments")
 }
 
-// The first response contains only a sample of the commands, all successful.
+// The response to a restart of many nodes lists only a sample of the commands, here
+// all successful. The CLI must take the overall result from the batch instead.
 func TestOperationResultComesFromItsBatch(t *testing.T) {
 	for state, want := range map[api.State]string{
 		api.Succeeded: "restart of web: 5000 succeeded of 5000\n",
@@ -187,7 +188,7 @@ func TestDrainFailsIfNodeIsUncordoned(t *testing.T) {
 }
 
 func TestRestoredRolloutSuggestsFleetResume(t *testing.T) {
-	f, r := newFakeServer(t), fleetRollout(api.RolloutPaused, nil)
+	f, r := newFakeServer(t), largeRollout(api.RolloutPaused, nil)
 	r.NeedsFleetResume = true
 	stub(f, api.GetRollout, r)
 	_, _, errOut := f.run("rollout status web")

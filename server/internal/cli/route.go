@@ -37,7 +37,7 @@ gateway also serves those of other nodes; see "beckon mesh".`,
 			routes.command(),
 			{
 				Name:  "sync",
-				Usage: "Make nodes reapply their routes and retry failed certificates now",
+				Usage: "Make nodes reapply their routes and retry failed certificate requests now",
 				Description: `Nodes do this automatically. Use this command to skip the delay, for example after
 fixing a DNS record. By default, it runs on every node that has ingress enabled.`,
 				ArgsUsage: "[NODE]",

@@ -8,13 +8,15 @@ import (
 	"github.com/beckon-fleet/beckon/internal/cmdline"
 )
 
-// applyPortAndRouteFlags applies --port, --publish and --route. The routed port is
-// not published by default, so that old and new instances can overlap.
+// applyPortAndRouteFlags applies --port, --publish and --route. A port that a route
+// uses is not published on the host by default, so that old and new instances can run at
+// the same time during a deploy.
 func (inv *invocation) applyPortAndRouteFlags(s *api.Service) error {
 	if !inv.IsSet("port") && !inv.IsSet("publish") && !inv.IsSet("route") {
 		return nil
 	}
-	// An unpublished --port of an earlier push is recorded only in its routes.
+	// If an earlier command set --port without publishing it, the port is recorded only
+	// in the service's routes.
 	if routed := s.RoutedPorts(); len(s.Ports) == 0 && len(routed) > 0 {
 		s.Ports = []api.Port{{Target: routed[0], HostIP: loopback}}
 	}
@@ -47,7 +49,8 @@ func (inv *invocation) applyPortAndRouteFlags(s *api.Service) error {
 	return nil
 }
 
-// firstTCPPort returns the first TCP port of --port, or else of ports, or else 0.
+// firstTCPPort returns the first TCP port given with --port. If there is none, it returns
+// the target of the first TCP entry in ports, or else 0.
 func (inv *invocation) firstTCPPort(ports []api.Port) int {
 	for _, text := range inv.StringSlice("port") {
 		if number, protocol := splitProtocol(text); protocol == "" {

@@ -63,10 +63,13 @@ database. Apps receive them as environment variables.`,
 				Description: `Use this if the encryption key may have been exposed. The old key can still decrypt
 older copies of the database, so also change any secrets that they contain.
 
-This also replaces the key in the server's key file (secret.key by default), unless the
-server uses PostgreSQL and was started with "beckon server --storage". In that case, add
-the new key yourself before you run this command. The file holds one key per line:
-generate a key with "openssl rand -base64 32" and add it as the first line on every server.`,
+The encryption key is itself encrypted with a key from the server's key file (secret.key
+by default). Normally, this command replaces the key in that file too.
+
+If the server uses PostgreSQL and was started with --storage, other servers may have
+their own copies of the key file, so this command does not change the file. Update it
+yourself before you run this command: generate a key with "openssl rand -base64 32", and
+insert it as the first line of the key file on every server, above the existing keys.`,
 			},
 		},
 	}
@@ -81,14 +84,16 @@ KEY=- reads it from stdin. The trailing newline of a single-line value is remove
 Avoid KEY=VALUE for sensitive values, because it is visible to other users and is
 saved in your shell history.
 
-Any of --node, --label and --all replaces the previous node assignment. Nodes get
-the set immediately, for use with "beckon-agent run --secret NAME". Apps that use the
-set get the new values on their next deploy.`,
+To assign the set to nodes, use --node, --label or --all; this replaces any previous
+assignment. Assigned nodes get the set immediately, so that you can use it there
+with "beckon-agent run --secret NAME". Apps that use the set get the new values on
+their next deploy.`,
 		ArgsUsage: "NAME [KEY=VALUE...]",
 		Flags: []urfave.Flag{
 			&urfave.StringSliceFlag{
-				Name:  "base64",
-				Usage: "Store a binary file, given as `KEY=@FILE`, in base64; the consumer must decode it",
+				Name: "base64",
+				Usage: "Store the contents of a binary file as base64, given as `KEY=@FILE`; the app " +
+					"that reads KEY must decode it",
 			},
 			&urfave.StringSliceFlag{Name: "unset", Usage: "Remove `KEY` from the set"},
 			&urfave.StringSliceFlag{Name: "node", Usage: "Assign the set to `NODE`"},

@@ -87,7 +87,7 @@ func TestSecretSet(t *testing.T) {
 	}
 }
 
-func TestSecrets(t *testing.T) {
+func TestSecretListShowRemoveAndRekey(t *testing.T) {
 	f := newFakeServer(t)
 	withSecrets := deployment(idDep1, "web-1", api.DeploymentRunning, "")
 	withSecrets.Secrets = map[string]int64{"mail": 1, "db": 3}

@@ -19,7 +19,7 @@ func serverListCommand() *urfave.Command {
 		row:          serverRow,
 		emptyMessage: "no servers",
 	}.command()
-	c.Category = cmdline.Standalone // it is a client of the API
+	c.Category = cmdline.Standalone // an API client, so it does not inherit the flags of "beckon server"
 	return c
 }
 

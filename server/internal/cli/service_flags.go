@@ -26,38 +26,43 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "arg",
-			Usage: "Alternative to --command for arguments that contain spaces or are empty:" +
-				" pass the executable and then each `ARG` with its own --arg",
+			Usage: "Specify the app's command one `ARG` at a time, starting with the executable, as " +
+				"in --arg echo --arg \"a b\"; use this instead of --command if an argument is empty " +
+				"or contains spaces",
 		}),
 		&urfave.StringSliceFlag{
 			Name: "env",
-			Usage: "Set the environment variable `KEY=VALUE`; the --env flags together replace " +
-				"all of the app's saved variables; use --secret for sensitive values",
+			Usage: "Set the environment variable `KEY=VALUE`; if you use this flag, saved variables " +
+				"that you do not pass again are removed; use --secret for sensitive values",
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "secret",
-			Usage: "Set environment variables from the secret set `NAME` " +
-				"(see \"beckon secret --help\"); later sets take precedence, \"\" removes all",
+			Usage: "Set environment variables from the secret set `NAME` (see \"beckon secret " +
+				"--help\"); if two sets have the same key, the later set wins; \"\" removes all " +
+				"secret sets from the app",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "database",
-			Usage: "Link to the managed `DATABASE`, which sets DATABASE_URL and places the app " +
-				"on its node; \"\" removes all",
+			Usage: "Link the app to `DATABASE` (see \"beckon db\"): the app gets a DATABASE_URL " +
+				"variable and runs on the database's node; \"\" removes all links",
 		}),
 		&urfave.StringSliceFlag{
-			Name:  "port",
-			Usage: "`PORT[/udp]` that the app listens on; published on a free port on 127.0.0.1 by default",
+			Name: "port",
+			Usage: "`PORT[/udp]` that the app listens on; unless you use --publish or --route, it is " +
+				"published on a free port of the node's 127.0.0.1",
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
-			Usage: "Publish a port on the node; `MAPPING` is [IP:]NODE_PORT:PORT[/udp], " +
-				"or IP:NODE_PORT for the first --port that has no mapping yet; \"\" restores the default",
+			Usage: "Publish an app port on the node, as with \"docker run -p\"; `MAPPING` is " +
+				"[IP:]NODE_PORT:APP_PORT[/udp]; the short form IP:NODE_PORT takes APP_PORT from the " +
+				"next unpublished --port; \"\" removes all mappings, so that each --port gets a free " +
+				"port on 127.0.0.1",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "route",
-			Usage: "Serve the app at `[http://]HOST[/PATH]` on ingress nodes, with HTTPS by default; requests go " +
-				"to the first TCP --port, which is not published on the node unless you pass --publish; " +
-				"\"\" removes all routes",
+			Usage: "Serve the app at `[http://]HOST[/PATH]` through the nodes' reverse proxy " +
+				"(ingress), with HTTPS by default; requests go to the first TCP --port, which is not " +
+				"published on the node unless you pass --publish; \"\" removes all routes",
 		}),
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
 		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},

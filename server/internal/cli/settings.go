@@ -22,11 +22,12 @@ func setNodeCommand() *urfave.Command {
 settings override those set with --all. Agents apply changes immediately or when
 they reconnect; check with "beckon node show NODE".
 
-The --ingress and --acme options configure the reverse proxy of one node, and the --mesh
-options its membership in the WireGuard mesh. Both need a node at tier 3. An empty value
-restores an option's default. If the node is online, the command waits for the outcome
-and fails if the proxy or the mesh is not ready. With a --mesh option, JSON output
-describes the mesh.
+The --ingress* and --acme* options configure a node's reverse proxy. The --mesh* options
+configure its membership in the WireGuard mesh. These options apply to a single node,
+which must be at tier 3 (see below). To restore the default of one of them, pass "" as its
+value. If the node is online, the command waits for it to apply the change, and fails if
+the proxy or the mesh is not ready. If you pass a --mesh* option, JSON output shows the
+node's mesh settings and status.
 
 ` + cmdline.TierHelp,
 		ArgsUsage: "[NODE]",
@@ -37,8 +38,9 @@ describes the mesh.
 				Usage: "Clear the existing settings first, except those for ingress, the mesh and Kubernetes inventory",
 			},
 			&urfave.IntFlag{
-				Name:  "tier",
-				Usage: "Reject commands above `TIER` (0 to 3); cannot raise the tier that the node joined with",
+				Name: "tier",
+				Usage: "Reject commands that need a tier higher than `TIER` (0 to 3); the limit that " +
+					"the node set when it joined still applies",
 			},
 			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:  "log-level",
@@ -119,8 +121,8 @@ func (inv *invocation) updateAgentSettings(ctx context.Context, name string) (wi
 	return res, err
 }
 
-// warnAboutLowTier warns about the features of n that stop below tier 3, except
-// those that the same command disables.
+// warnAboutLowTier warns that the mesh and ingress stop working below tier 3, if n
+// has them enabled and the current command does not disable them.
 func (inv *invocation) warnAboutLowTier(n api.Node) {
 	disables := func(flag string) bool { return inv.IsSet(flag) && !inv.Bool(flag) }
 	undo := "; to undo this, run: beckon node set " + cmp.Or(n.Name, n.ID) + " --tier 3"

@@ -52,12 +52,14 @@ func createTokenCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "create",
 		Usage: "Create a join token and print the install command",
-		Description: `The install command downloads the agent from the server, verifies it, installs it as
-a systemd service and joins. It needs only curl. The join command is for a machine
-that already has the agent.
+		Description: `Two commands are printed; run one of them on the new machine. The install command
+downloads the agent from the server, verifies it, installs it as a systemd service and
+joins the fleet. It needs only curl. The join command is for a machine that already has
+the agent.
 
-Only the install command is written to stdout, or the join command if the server
-has no agent release. The token can be used once and cannot be retrieved later.
+Only the install command is written to stdout. If the server has no agent binaries to
+download, the join command is written there instead. The token can be used once and
+cannot be retrieved later.
 
 With --kubernetes, the install command is a Helm command that connects a Kubernetes
 cluster. With --replaces NODE, the Helm command upgrades the existing Helm release of
@@ -77,8 +79,9 @@ the cluster NODE, and --tier, --namespace and --release default to that cluster'
 				Usage: "Allow the join even if the machine or cluster is already an active node",
 			},
 			&urfave.BoolFlag{
-				Name:  "allow-signed",
-				Usage: "Allow the node to use request signatures instead of mutual TLS, for TLS-intercepting proxies",
+				Name: "allow-signed",
+				Usage: "Let the node authenticate with signed requests instead of mutual TLS, " +
+					"because client certificates cannot pass through a TLS-intercepting proxy",
 			},
 			&urfave.BoolFlag{Name: "auto-approve", Usage: "Skip approval, so that anyone with the token can join"},
 			&urfave.BoolFlag{Name: "kubernetes", Usage: "Connect a Kubernetes cluster instead of a machine"},

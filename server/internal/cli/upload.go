@@ -93,7 +93,7 @@ func packError(err error) error {
 }
 
 // upload sends an archive to the server, which verifies its digest and stores it
-// encrypted. Messages refer to it by name.
+// encrypted. name describes the archive in progress and error messages.
 func (inv *invocation) upload(
 	ctx context.Context, name string, archive *pack.Archive,
 ) (f api.PutFileResponse, err error) {
@@ -111,8 +111,9 @@ func (inv *invocation) upload(
 	return res, err
 }
 
-// uploadContent sends the first size bytes of content to an endpoint that deduplicates
-// by content, so that it can retry. It shows the progress under name.
+// uploadContent sends the first size bytes of content to e, and shows a progress bar
+// labeled with name. It retries failed requests, so e must deduplicate uploads by
+// content.
 func uploadContent[Res any](
 	ctx context.Context, inv *invocation, name string,
 	e api.RawEndpoint, header http.Header, content io.ReaderAt, size int64,

@@ -108,11 +108,13 @@ func (inv *invocation) findVolumeID(ctx context.Context, app, key string) (strin
 func backupVolumeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "backup",
-		Usage: "Back up a volume and copy the backup off its node",
+		Usage: "Back up a volume and copy the backup to the server",
 		Description: `VOLUME is the volume's name within the app, as shown by "beckon volume list".
 
 The services that mount the volume are stopped while it is read, and then started
-again. ` + offNodeCopyHelp,
+again.
+
+` + offNodeCopyHelp,
 		ArgsUsage: "APP VOLUME",
 		Flags: append(backupWaitFlags(), liveFlag(),
 			&urfave.StringFlag{Name: "node", Usage: "Back up the volume on `NODE`, if several nodes have it"}),
@@ -143,9 +145,10 @@ func restoreVolumeCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "restore",
 		Usage: "Replace the contents of a volume with a backup",
-		Description: `The node, app and volume default to those of the backup. A missing volume is created,
-and an existing one is first saved in a safety backup. The services that mount the
-volume are stopped during the restore. If it fails, the volume is unchanged.`,
+		Description: `The node, app and volume default to those of the backup. If the volume does not
+exist, it is created. Otherwise its current data is backed up first (a safety backup).
+The services that mount the volume are stopped during the restore. If the restore fails,
+the volume is unchanged.`,
 		ArgsUsage: "BACKUP",
 		Flags: append(destructiveFlags(api.BackupSafety),
 			&urfave.StringFlag{Name: "node", Usage: "Restore on `NODE`"},

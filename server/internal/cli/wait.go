@@ -111,8 +111,9 @@ func (inv *invocation) poll(
 	}
 }
 
-// longPollWait returns how long the server may hold a request in a poll check
-// that began at start. It returns 0 once a progress update is due.
+// longPollWait returns how long the server may hold a long-poll request. start is
+// when the current iteration of [invocation.poll] began. It returns 0 once a
+// progress update is due.
 func longPollWait(start time.Time) api.Wait {
 	if time.Since(start) >= maxPollDelay {
 		return 0

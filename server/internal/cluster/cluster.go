@@ -1,6 +1,6 @@
-// Package cluster serves Kubernetes clusters and their inventories to operators,
-// and stores what their agents report about the installation. See PROTOCOL.md,
-// "Kubernetes clusters".
+// Package cluster implements the operator API for Kubernetes clusters and their
+// inventories. It also stores the installation details that a cluster's agent reports,
+// such as its Helm release. See PROTOCOL.md, "Kubernetes clusters".
 package cluster
 
 import (
@@ -152,8 +152,8 @@ func (s *Service) load(tx *store.Tx, id string) (api.Cluster, error) {
 	configApplied := slices.ContainsFunc(n.Conditions, func(c api.Condition) bool {
 		return c.Type == api.ConditionConfig && c.Status == api.ConditionTrue
 	})
-	// Compare the scopes too, because the config has a narrower scope while the fleet is
-	// paused.
+	// An applied config is not enough: while the fleet is paused, the agent's config has
+	// a narrower inventory scope (which resources to collect) than the cluster's settings.
 	c.ScopeApplied = configApplied && n.Config != nil && n.Config.InventoryScope(c.MaxTier).Equal(c.Scope)
 	err = tx.QueryRow(`SELECT kubernetes FROM nodes WHERE id = $1`, id).Scan(store.JSON(&c.Kubernetes))
 	if err != nil {

@@ -37,7 +37,7 @@ func update(t *testing.T, a *servertest.Agent, req api.UpdateClusterRequest) api
 	return c
 }
 
-func TestUpdateChangesSignedScope(t *testing.T) {
+func TestUpdateChangesInventoryScopeInAgentConfig(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.JoinCluster(t, "prod", 2)
 		_, err := f.NodeConfig.PutSettings(t.Context(),
@@ -200,7 +200,7 @@ func TestHelloNeverRaisesApprovedTier(t *testing.T) {
 	})
 }
 
-func TestHelloStoresInstallation(t *testing.T) {
+func TestHelloStoresKubernetesInfoOnlyForClusters(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		cluster, machine := f.JoinCluster(t, "prod", 2), f.Join(t, "web")
 		hello := func(a *servertest.Agent, version string) {

@@ -9,10 +9,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// RecordHello stores the installation details and the highest access tier from the
-// hello of a cluster's agent. It writes to the database only if they have changed.
+// RecordHello stores the installation details and the highest access tier that a
+// Kubernetes agent reports in hello, the part of a heartbeat in which an agent
+// describes itself. It writes to the database only if they have changed.
 //
-// It sanitizes hello.Kubernetes in place, or clears it if the caller is a machine.
+// It sanitizes hello.Kubernetes in place, or clears that field if the caller is not
+// a Kubernetes agent.
 func (s *Service) RecordHello(ctx context.Context, caller auth.Caller, hello *api.Hello) error {
 	if caller.Kind != api.NodeKindKubernetes {
 		hello.Kubernetes = nil

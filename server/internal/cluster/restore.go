@@ -10,9 +10,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Differences returns the scope of every active cluster while the fleet is paused
-// after a restore. The server cannot determine which scopes the restore has changed,
-// because agents do not report their previous one.
+// Differences returns the [api.InventoryScope] (which resources are collected) of
+// every active cluster while the fleet is paused after a restore. It lists all of
+// them because agents do not report the scope that they used before, so the server
+// cannot determine which scopes the restore has changed.
 func (s *Service) Differences(tx *store.Tx) (items []api.Difference, err error) {
 	if paused, err := fleetpause.IsPaused(tx); err != nil || !paused {
 		return nil, err

@@ -97,8 +97,8 @@ func matchingNodes(tx *store.Tx, labels api.Labels, ingressOnly bool) (members [
 }
 
 // draftBatch is a batch that has not started. Its row in the batches table, if any,
-// has no state and is invisible to operators. The row has an end time, so it is
-// pruned like a finished batch if its request fails or is interrupted.
+// has an empty state and is invisible to operators. The row has an end time, so it is
+// pruned like a finished batch if the request that creates it fails or is interrupted.
 type draftBatch struct {
 	id       string
 	app      string // set for an [Operation]

@@ -18,9 +18,9 @@ import (
 // that other writers are not blocked for long.
 const maxNodesPerTx = 200
 
-// Advance is a periodic job that continues all batches. It adds nodes that
-// joined late and resumes work that a server restart interrupted. An error in
-// one batch does not block the others.
+// Advance is a periodic job that continues all batches. It adds nodes that began
+// to match a batch's labels after it was created, and resumes work that a server
+// restart interrupted. An error in one batch does not block the others.
 func (s *Service) Advance(ctx context.Context) error {
 	var batches []batch
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {
@@ -230,9 +230,10 @@ func (s *Service) setBatchState(tx *store.Tx, b batch, to api.BatchState) error 
 }
 
 // PauseBatchesAfterRestore keeps the batches in a restored database from queuing
-// commands until an operator runs "beckon fleet resume". An [Operation] never
-// queues the rest of its commands: the previous server probably queued them right
-// after the backup, and they could undo later changes.
+// commands until an operator runs "beckon fleet resume". A batch that was started by
+// an [Operation] on an app never queues its remaining commands, even after that. The
+// previous server probably queued them right after the backup, and running them again
+// could undo later changes.
 func PauseBatchesAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`UPDATE batches SET restored = TRUE WHERE state = 'running' AND app = ''`)
 	if err == nil {

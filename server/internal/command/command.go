@@ -120,7 +120,8 @@ func New(cfg Config) (*Service, error) {
 }
 
 // Command is a row of the commands table. Times are Unix milliseconds, or 0 if
-// unset. Payload, Result and LateResult are JSON.
+// unset. Payload, Result and LateResult are JSON. LateResult is a result that arrived
+// after the command was marked lost or abandoned.
 type Command struct {
 	ID, NodeID, Node, Kind string
 	Seq                    int64
@@ -132,7 +133,7 @@ type Command struct {
 	CreatedAt, ExpiresAt   int64
 	StartBy                int64
 	DeliveredAt, AckedAt   int64
-	AckedBy                string
+	AckedBy                string // the [api.AgentSession] that acked the command
 	EndedAt                int64
 	Result, LateResult     string
 	RequestedBy            string

@@ -227,8 +227,9 @@ func (s *Service) ack(
 	default:
 		return res, terminalAckError(c.State, c), nil
 	}
-	// The ack itself lists the capabilities, because an agent that is too old to
-	// check a command's requirements may ack it before its first heartbeat.
+	// Use the capabilities in the ack request, not those from the last heartbeat. An
+	// agent that is too old to check a command's requirements itself may ack the
+	// command before sending its first heartbeat.
 	if err = checkCapabilities(c.Node, c.Requires, capabilities); err == nil {
 		res, err = s.sealSecrets(tx, c, caller)
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// AddLateJoiners exposes the step of Advance that runs after the batches are
-// read.
+// AddLateJoiners adds newly matching nodes to b, as [Service.Advance] does after it
+// has read the batches. It lets a test change a batch between those two steps.
 func (s *Service) AddLateJoiners(ctx context.Context, b api.Batch) error {
 	return s.addLateJoiners(ctx, b.ID, b.Labels)
 }

@@ -204,8 +204,8 @@ type recorder struct {
 	ticks atomic.Int64 // logical clock that orders requests and responses
 
 	mu       sync.Mutex
-	commands []api.CommandStatus // as returned by Send
-	ops      map[string][]porcupine.Operation
+	commands []api.CommandStatus              // as returned by Send
+	ops      map[string][]porcupine.Operation // by command ID
 	bulkOps  []bulkOperation
 }
 
@@ -214,7 +214,7 @@ type bulkOperation struct {
 	verb       string
 	now        time.Time
 	start, end int64
-	returned   map[string]bool
+	returned   map[string]bool // IDs of the commands that a fetch returned
 }
 
 // Eight operators and four agent processes of one node send concurrent requests

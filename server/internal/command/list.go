@@ -145,7 +145,9 @@ func (s *Service) Await(ctx context.Context, ids []string, wait time.Duration) (
 	return list, err
 }
 
-// waitWhile is the hub's WaitWhile for a check that reads the database.
+// waitWhile runs check in a read transaction immediately and after each notification
+// on one of the topics, until check returns false or an error, wait has elapsed or ctx
+// is done.
 func (s *Service) waitWhile(
 	ctx context.Context, wait time.Duration, topics []string, check func(*store.Tx) (pending bool, err error),
 ) error {
@@ -208,7 +210,8 @@ func (s *Service) MissingResults(ctx context.Context, nodeID string) ([]string, 
 }
 
 // ResultsMissingAfterRestore returns the IDs of up to 50 commands that predate a
-// recent server restore and have no result, since the restore may have discarded it.
+// recent server restore and have no result, because the restore may have discarded
+// their results.
 func ResultsMissingAfterRestore(tx *store.Tx, nodeID string) ([]string, error) {
 	// A command's seq is roughly its creation time in Unix milliseconds (see
 	// nextSeq), and the timelines table has one row per restore. This selects

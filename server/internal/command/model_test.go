@@ -33,8 +33,8 @@ type modelCommand struct {
 	expires   time.Time
 	ackedBy   api.AgentSession
 	result    string // the first result
-	late      string
-	everAcked bool // an ack has succeeded
+	late      string // a result received after the command was marked lost
+	everAcked bool   // an ack has succeeded
 	events    []string
 }
 
@@ -43,9 +43,10 @@ func (c *modelCommand) transition(s api.State) {
 	c.events = append(c.events, "command_"+string(s))
 }
 
-// agentProcesses returns the callers to test: a base session, a restart, a
-// clone with the same start count, an earlier start, a different journal, a
-// caller without a session ID, and an agent of another node.
+// agentProcesses returns the callers to test, in this order: an agent process, the
+// same agent after a restart, a clone with the same journal and start count, an
+// earlier run of the agent, an agent with a different journal, a caller without a
+// session ID, and an agent of another node.
 func agentProcesses(a, other *servertest.Agent) []*servertest.Agent {
 	noSession := a.WithSession("", 0, "")
 	noSession.Session = api.AgentSession{}
@@ -271,7 +272,7 @@ func (m *model) heartbeat(t *rapid.T) {
 		t.Skip("caller is revoked or belongs to another node")
 	}
 	if m.f.Clock.Now().Sub(m.start) >= api.OfflineAfter(api.HeartbeatInterval) {
-		t.Skip("package heartbeat tests takeover of an idle session")
+		t.Skip("takeover of an idle session is tested in package heartbeat")
 	}
 	_, err := a.TryHeartbeat(m.t, api.HeartbeatRequest{})
 	if a.Session != (api.AgentSession{}) && m.leaseHolder != (api.AgentSession{}) &&

@@ -21,8 +21,9 @@ type Operation struct {
 	Nodes   []node.Row
 	// Overrides replaces the payload on some nodes, by node ID.
 	Overrides map[string]api.Payload
-	// Commit, if set, runs in the transaction in which the operation takes effect.
-	// The Operation itself may have been computed in an earlier transaction.
+	// Commit, if set, runs in the write transaction that starts the batch or queues
+	// the command. The Operation may have been planned in an earlier, read-only
+	// transaction, so the data that it was based on may have changed.
 	Commit func(*store.Tx) error
 }
 
@@ -62,9 +63,10 @@ func (s *Service) RunOperation(
 }
 
 // startOperation commits an operation. It returns a batch ID if the operation has
-// several nodes, and a command ID if it has one. A small operation is planned
-// again in the write transaction. One that is too large for a transaction is
-// planned only on a read-only snapshot, so that it does not block other writers.
+// several nodes, and a command ID if it has one. It first calls plan in a
+// read-only transaction. For a small operation, it calls plan again in the write
+// transaction. For an operation with too many nodes to store in one transaction, it
+// reuses the first result, so that planning does not block other writers.
 func (s *Service) startOperation(
 	ctx context.Context, plan func(*store.Tx) (Operation, error),
 ) (batchID string, commandIDs []string, err error) {

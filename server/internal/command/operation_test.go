@@ -125,7 +125,9 @@ func TestOperationOnManyNodes(t *testing.T) {
 	})
 }
 
-// The nodes of a large operation are stored before its request commits.
+// An operation on many nodes stores its node list over several transactions. If the
+// final transaction fails, the rows that were already stored must not cause any
+// commands, and must eventually be pruned.
 func TestFailedOperationHasNoEffect(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		insertNodes(t, f, command.MaxNodesPerTx+1)

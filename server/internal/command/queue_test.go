@@ -352,7 +352,7 @@ func TestListLimitsResponseSize(t *testing.T) {
 	}
 }
 
-// Positions count only the node's own unacked commands.
+// A command's queue position counts only the unacknowledged commands of its own node.
 func TestQueuePosition(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")

@@ -11,8 +11,9 @@ import (
 
 // CheckNode returns [api.WrongNodeKind], [api.NodeInactive], [api.TierTooLow] or
 // [api.CapabilityMissing] if the node cannot accept a command with the given
-// requirements. If its tier is unknown, that check is left to the agent. If its
-// capabilities are unknown, they are checked when it acks the command.
+// requirements. If the node's tier (its permission level) is unknown, the agent checks
+// the tier itself. If the node's capabilities are unknown, the server checks them when
+// the agent acks the command.
 func (s *Service) CheckNode(n node.Row, r api.Requirements) error {
 	if err := n.CheckMachine(); err != nil {
 		return err
@@ -48,8 +49,8 @@ func checkCapabilities(nodeName string, required, declared []string) error {
 	return nil
 }
 
-// unsupportedBy returns a function that reports whether the caller is known to
-// lack a capability that a command needs. Capabilities reported by an earlier
+// unsupportedBy returns a function that reports whether the calling agent is known
+// to lack a capability that a command needs. Capabilities reported by an earlier
 // agent process are ignored, because the agent may have been upgraded since.
 func (s *Service) unsupportedBy(caller auth.Caller) func(Command) bool {
 	hello, session := s.nodes.Hello(caller.Node)

@@ -23,7 +23,8 @@ var stopService = api.SendCommandRequest{
 }
 
 // An agent reports its capabilities in each ack and in the Hello field of a
-// heartbeat. The test covers one command rejected by each of the two checks.
+// heartbeat. The server checks both: one command is canceled when the agent acks it,
+// and the other after the agent has sent a Hello.
 func TestCommandNeverRunsWithoutItsCapabilities(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
@@ -91,7 +92,8 @@ func TestRawDeployWithHostAccess(t *testing.T) {
 	})
 }
 
-// Neither app exists on the server, as is the case after an app is removed.
+// The commands refer to the apps web and web2, which do not exist on the server. The
+// token's limit must apply anyway, because commands remain after their app is removed.
 func TestAppLimitedTokenSeesOnlyItsCommandsAndEvents(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, ctx := f.Join(t, "node-1"), asOperator(t, api.ScopeOperate, "unused", "web")

@@ -11,8 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A SecretObserver is an [Observer] that also supplies the secrets of its kinds,
-// in place of the service's [SecretSealer]. They are always encrypted for the node.
+// A SecretObserver is an [Observer] that also supplies the secrets for the command
+// kinds that it observes, in place of the service's [SecretSealer]. The secrets are
+// always encrypted for the node.
 type SecretObserver interface {
 	Observer
 	// CommandSecrets returns the secrets of a command that is being acknowledged,

@@ -71,11 +71,11 @@ func (s *Service) expire(tx *store.Tx, c Command) error {
 // it never ran, and returns the new state. A command that predates a server
 // restore becomes lost instead, because the restore may have discarded its ack.
 func (s *Service) abortUnacked(tx *store.Tx, c Command, to api.State, reason string) (api.State, error) {
-	afterRestore, err := event.HistoryComplete(tx, c.CreatedAt)
+	historyComplete, err := event.HistoryComplete(tx, c.CreatedAt)
 	if err != nil {
 		return to, err
 	}
-	if !afterRestore {
+	if !historyComplete {
 		to, reason = api.Lost, "server_restored"
 	}
 	if err := s.bumpCursor(tx, c.NodeID); err != nil {
@@ -84,9 +84,9 @@ func (s *Service) abortUnacked(tx *store.Tx, c Command, to api.State, reason str
 	return to, s.transition(tx, c, to, transitionData{reason: reason})
 }
 
-// expiryCutoff returns the latest expiry time of the commands that have expired, in
-// Unix milliseconds. It lags behind the current time after a database outage, during
-// which no node could ack.
+// expiryCutoff returns a time in Unix milliseconds. A command is overdue if its
+// expires_at is at or before that time. The cutoff is normally the current time, but
+// lags behind after a database outage, during which no node could ack.
 func (s *Service) expiryCutoff(tx *store.Tx) int64 { return millis(s.membership.DeadlineTime(tx.Now)) }
 
 // Expire is a periodic job that expires commands that were not acked in time.

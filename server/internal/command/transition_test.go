@@ -82,7 +82,7 @@ func TestOnlyValidTransitionsOccur(t *testing.T) {
 				}
 				err := act.run(id)
 				got := f.CommandStatus(t, id).State
-				// An ack or a result implies the transitions before it.
+				// An ack or a result may skip states, such as from queued to acked.
 				implied := !from.Terminal() && (act.outcome != "" || act.to == api.Acked)
 				// Fetch and expire skip commands without an error.
 				silent := act.to == api.Delivered || act.to == api.Expired

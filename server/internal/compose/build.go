@@ -49,6 +49,7 @@ func (c *converter) dropPulledBuilds(services map[string]any) {
 }
 
 // build converts a service's build settings. It returns nil if there are none.
+// at is the service's path in the Compose file, such as "services.web", for messages.
 func (c *converter) build(at string, s types.ServiceConfig, ext *buildExtension) *api.BuildSpec {
 	if s.Build == nil {
 		if ext != nil {

@@ -42,7 +42,7 @@ services:
 secret_files: {npm: {content: ZQ==}}`)
 }
 
-func TestImageWithBuild(t *testing.T) {
+func TestServicesShareBuildByImageName(t *testing.T) {
 	dir := chdirToNewProject(t, map[string]string{"compose.yaml": `
 name: shop
 services:
@@ -68,7 +68,7 @@ pulled: {image: other, pull_policy: missing}`)
 	}
 }
 
-func TestBuildProblems(t *testing.T) {
+func TestInvalidBuildSettingsAreRejected(t *testing.T) {
 	chdirToNewProject(t, map[string]string{
 		"file": "", "sub/a": "", "out": "",
 		"compose.yaml": `
@@ -101,7 +101,7 @@ services:
 	}
 }
 
-func TestPrivateFiles(t *testing.T) {
+func TestPrivateFilesListsEnvAndSecretFiles(t *testing.T) {
 	dir := chdirToNewProject(t, map[string]string{
 		"compose.yaml": `
 include: [jobs/compose.yaml]

@@ -20,8 +20,8 @@ import (
 type Project struct {
 	// Name is a valid app name.
 	Name string
-	// Spec is in the form that [Normalize] returns. It is valid once Uploads and
-	// Contexts have been attached.
+	// Spec is in the form that [Normalize] returns. It is valid only after the caller
+	// has added the archives that Uploads and Contexts describe.
 	Spec      api.AppSpec
 	Placement api.Placement
 	// Rollout has only the fields that the file sets.

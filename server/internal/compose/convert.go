@@ -17,7 +17,8 @@ import (
 // converter turns a model (the parsed Compose files, as nested maps) into a
 // [Project].
 type converter struct {
-	*report
+	*report // collects problems and warnings
+
 	env types.Mapping
 	// dir is the absolute project directory, or "" in [LoadDocument].
 	dir          string

@@ -9,6 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// dependencies converts a service's depends_on. at is the path of that key in the
+// Compose file, for error messages.
 func (c *converter) dependencies(at string, configs types.DependsOnConfig) map[string]api.Dependency {
 	dependencies := map[string]api.Dependency{}
 	for name, d := range configs {
@@ -29,8 +31,8 @@ func (c *converter) dependencies(at string, configs types.DependsOnConfig) map[s
 	return dependencies
 }
 
-// addDependency adds a dependency, unless it is already declared. It reports
-// whether the other service exists.
+// addDependency makes the service named from depend on the service named to, unless
+// that is already declared. It reports whether the service named to exists.
 func (c *converter) addDependency(at, from, to string, d api.Dependency) bool {
 	if _, ok := c.spec.Services[to]; !ok {
 		c.refuse(at, "service %q is not defined or not enabled", to)

@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Limits on an untrusted document, after expanding aliases and variables.
+// Limits on an untrusted Compose file, after expanding aliases and variables.
 // compose-go takes quadratic time in the number of aliases, keys and list items.
 const (
 	maxExpandedBytes = 8 << 20
@@ -87,15 +87,16 @@ func (in *interpolator) substitute(value string, builtin template.Mapping) (stri
 	return result, err
 }
 
-// countScans adds the cost of finding the references in text. compose-go rescans
-// the rest of the line for each one.
+// countScans adds to in.bytes the cost of finding the ${...} variable references in
+// text. compose-go rescans the rest of the line for each reference.
 func (in *interpolator) countScans(text string) {
 	for line := range strings.Lines(text) {
 		in.bytes += len(line) * strings.Count(strings.ReplaceAll(line, "$$", ""), "${")
 	}
 }
 
-// addDocument checks that text is a single YAML document that is cheap to decode.
+// addDocument adds the expanded size of text to s. It returns an error unless text is
+// a single YAML document and s stays within the size limits.
 func (s *yamlSize) addDocument(text string) error {
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	var root yaml.Node

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// fileReferences are documents that try to read a file named target.
+// fileReferences are Compose files that try to read a file named target.
 var fileReferences = []string{
 	withService(`env_file: target`),
 	withService(`env_file: [{path: target, required: false}]`),

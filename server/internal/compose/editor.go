@@ -27,8 +27,8 @@ var (
 )
 
 // Locate splits an error message about a document into its problems, and finds
-// the line that each refers to. It works on the text because the messages come
-// from the YAML parser, the Compose library and spec validation.
+// the line that each refers to. It parses the message text because the errors come
+// from three sources: the YAML parser, the Compose library and spec validation.
 func Locate(document, message string) (problems []Problem) {
 	var root yaml.Node
 	if len(document) > api.MaxBody || yaml.Unmarshal([]byte(document), &root) != nil || len(root.Content) == 0 {

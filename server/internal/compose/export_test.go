@@ -12,7 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// checkRoundTrip exports a valid spec and loads the result with both loaders.
+// checkRoundTrip exports a valid spec as a Compose file, and checks that LoadDocument
+// and LoadFiles both reproduce the spec from it.
 func checkRoundTrip(t tester, spec api.AppSpec, placement api.Placement, rollout api.RolloutPolicy) {
 	t.Helper()
 	must(t, spec.Validate())
@@ -47,8 +48,8 @@ var trickyText = rapid.OneOf(
 	rapid.StringMatching(`[^\x00=]{1,8}`),
 )
 
-// validValues lists values for the fields that are not free-form. A nil entry
-// leaves the field to the test.
+// validValues maps "Type.Field" to the values that randomize may choose, for fields
+// that are not free-form. A nil entry means that randomize must not change the field.
 var validValues = map[string][]any{
 	"Service.Image": nil, "Service.Archive": nil, "Service.Mounts": nil, "Service.Networks": nil,
 	"Service.Build": nil, "BuildSpec.Context": nil, "BuildSpec.Git": nil,

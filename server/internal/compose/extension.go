@@ -9,8 +9,9 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// extensionKey holds Beckon's settings. Its fields are listed in keyTable, so
-// unknown ones are refused before they reach the types below.
+// extensionKey is the Compose extension key that holds Beckon's settings. Its fields
+// are listed in keyTable, so unknown fields are rejected before they reach the types
+// below.
 const extensionKey = "x-beckon"
 
 type projectExtension struct {

@@ -19,8 +19,8 @@ const (
 // rule gives the support level of one or more keys that have the same parent.
 // Ignoring or refusing a key covers everything below it.
 type rule struct {
-	// Key names, separated by spaces. NAME=VALUE exempts a value, typically the
-	// default, from being ignored or refused.
+	// Key names, separated by spaces. The form NAME=VALUE means that this one value,
+	// typically the default, is accepted without a warning or an error.
 	keys    string
 	support support
 	// The reason for ignoring or refusing, or a remark for the documentation.
@@ -244,7 +244,8 @@ var keyTable = map[string][]rule{
 	"secrets.*.x-beckon": {{"keep_existing", honored, ""}},
 }
 
-// findRule returns the rule for a key and its exempt value, if it has one.
+// findRule returns the rule for a key. If the rule lists the key as NAME=VALUE, exempt
+// is VALUE.
 func findRule(parent, key string) (r rule, exempt string, ok bool) {
 	for _, r := range keyTable[parent] {
 		for entry := range strings.FieldsSeq(r.keys) {
@@ -258,9 +259,9 @@ func findRule(parent, key string) (r rule, exempt string, ok bool) {
 
 var misspelledExtension = regexp.MustCompile(`(?i)^x-b[aceko]{3,5}no?$`)
 
-// checkKeys reports and deletes the keys in value that are not honored. The
-// pattern argument is the value's path in keyTable, and at is the path to show
-// in messages.
+// checkKeys deletes the keys in value that are not honored, and records a warning or
+// an error for them. The pattern argument is the value's path in keyTable, and at is
+// the path to show in messages.
 func (c *converter) checkKeys(value any, pattern, at string) {
 	if list, ok := value.([]any); ok {
 		for i, item := range list {
@@ -287,7 +288,8 @@ func (c *converter) checkKeys(value any, pattern, at string) {
 	}
 }
 
-// checkKey reports whether a key must be converted.
+// checkKey reports whether a key is honored. If it is not, checkKey records a warning
+// or an error, unless the key has its exempt value.
 func (c *converter) checkKey(parent, key, at string, value any) bool {
 	switch r, exempt, _ := findRule(parent, key); {
 	case r.support == honored, r.support == localOnly && c.allowsLocalFiles():

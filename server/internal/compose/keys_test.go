@@ -19,7 +19,7 @@ import (
 
 var update = flag.Bool("update", false, "regenerate docs/compose-support.md")
 
-func TestTableMatchesSchema(t *testing.T) {
+func TestKeyTableMatchesComposeSchema(t *testing.T) {
 	var root map[string]any
 	must(t, json.Unmarshal([]byte(schema.Schema), &root))
 	inSchema := map[string]bool{}

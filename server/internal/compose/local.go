@@ -60,7 +60,7 @@ func (c *converter) addBindSource(at, source string, mustExist bool) string {
 }
 
 // resolveBindSources adds the bind mount sources to the spec, except those nested in
-// another source, and returns their local paths.
+// another source. It returns the local paths to upload, by key in the spec's Files.
 func (c *converter) resolveBindSources() map[string]string {
 	depth := func(s localSource) int { return len(path.Join("/", s.key)) }
 	slices.SortFunc(c.sources, func(a, b localSource) int { return cmp.Compare(depth(a), depth(b)) })

@@ -14,6 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// mounts converts a service's volumes, configs and secrets. at is the service's key path
+// in the Compose file, for use in messages.
 func (c *converter) mounts(at string, s types.ServiceConfig) (mounts []api.Mount) {
 	for i, v := range s.Volumes {
 		mounts = append(mounts, c.volumeMount(fmt.Sprintf("%s.volumes[%d]", at, i), v))
@@ -115,7 +117,7 @@ func mountsOf(spec api.AppSpec, kind api.MountType) iter.Seq[*api.Mount] {
 	}
 }
 
-// inlineFiles converts the configs or secrets that services mount or build with.
+// inlineFiles converts the configs or secrets that services mount or use in builds.
 func (c *converter) inlineFiles(
 	section string, kind api.MountType, model map[string]any,
 ) map[string]api.InlineFile {

@@ -15,7 +15,8 @@ import (
 // Normalize returns an equivalent copy of spec without the distinctions that a
 // Compose file cannot express, such as an explicit default protocol, duplicate
 // list items and unused declarations. Normalizing a spec before storing it
-// ensures that deploying its export changes nothing.
+// ensures that exporting it as a Compose file and deploying that file changes
+// nothing.
 func Normalize(spec api.AppSpec) api.AppSpec {
 	spec = spec.Clone()
 	networks := map[string]bool{}
@@ -145,7 +146,8 @@ func normalizeContainer(o *api.ContainerOptions) {
 		r := &o.DeviceRequests[i]
 		r.Capabilities, r.DeviceIDs = unique(r.Capabilities), unique(r.DeviceIDs)
 	}
-	// JSON omits the options only if their empty collections are nil.
+	// Set empty maps and slices to nil. JSON omits the ContainerOptions struct only if
+	// all of its fields have their zero value.
 	for _, v := range reflect.ValueOf(o).Elem().Fields() {
 		if (v.Kind() == reflect.Map || v.Kind() == reflect.Slice) && v.Len() == 0 {
 			v.SetZero()

@@ -20,7 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Limits on a project in a repository, in addition to those on a document.
+// Limits on a Compose project in a git repository, in addition to the limits on a single
+// Compose file.
 const (
 	maxRepositoryFileBytes = 1 << 20
 	maxReferences          = 200 // uses of include and extends
@@ -54,7 +55,8 @@ func LoadRepository(ctx context.Context, name, root string, src api.ComposeSourc
 	})
 }
 
-// repository confines a load to a checkout and bounds its cost.
+// repository loads a Compose project from a git checkout. It prevents access to files
+// outside the checkout and limits the resources that loading uses.
 //
 // compose-go reads included and extended files by itself, so every file that it
 // will reach is found and checked before the project is loaded.

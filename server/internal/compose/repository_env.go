@@ -80,8 +80,8 @@ func (r *repository) readEnvFile(path string, vars, env types.Mapping) error {
 	return errors.Join(r.parseEnv(file, path, vars, env.Resolve), file.Close())
 }
 
-// boundServiceFiles limits the cost of a service's env_file and label_file, whose
-// paths have been resolved.
+// boundServiceFiles limits the cost of parsing a service's env_file and label_file
+// entries. Their paths must already be resolved.
 func (r *repository) boundServiceFiles(s *types.ServiceConfig) error {
 	for i, file := range s.EnvFiles {
 		if cmp.Or(file.Format, dotenv.DotEnv) == dotenv.DotEnv {
@@ -92,7 +92,8 @@ func (r *repository) boundServiceFiles(s *types.ServiceConfig) error {
 			}
 		}
 	}
-	// Label files have no format setting, so they are parsed once more in advance.
+	// Label files have no format setting that could select the bounded parser, so
+	// parse them here to check their cost before compose-go parses them.
 	labels := types.Mapping{}
 	for _, path := range s.LabelFiles {
 		vars := types.Mapping{}

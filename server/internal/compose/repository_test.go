@@ -9,6 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// fileTree maps relative paths to file contents.
 type fileTree = map[string]string
 
 // loadRepository creates and loads a checkout. Its parent directory contains private
@@ -125,8 +126,8 @@ func TestRepositoryErrors(t *testing.T) {
 		"label_file bomb": {
 			fileTree{"compose.yaml": "services: {web: {image: a, label_file: b}}", "b": bomb}, "too large",
 		},
-		// In the following cases, the check would see a harmless file, but compose-go would
-		// read a private one.
+		// If the following cases were allowed, the check that paths stay inside the
+		// repository would see a harmless file, but compose-go would read a private one.
 		"extends with a trailing slash": {fileTree{
 			"compose.yaml": "services: {web: {extends: {file: sub/a.yaml/, service: web}}}",
 			"sub/a.yaml":   "services: {web: {extends: {file: ../b.yaml, service: web}}}",

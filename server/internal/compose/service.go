@@ -35,6 +35,8 @@ func (c *converter) convertServices(services map[string]any) {
 	}
 }
 
+// service converts one service. Here and below, at is the path of the Compose key
+// to name in errors and warnings, such as "services.web".
 func (c *converter) service(at string, s types.ServiceConfig, ext serviceExtension) api.Service {
 	deploy := deref(s.Deploy)
 	service := api.Service{
@@ -102,7 +104,7 @@ func canOverlap(s api.Service) bool {
 	})
 }
 
-// roundUp returns d as a whole number of units.
+// roundUp returns d divided by unit, rounded up.
 func roundUp(d types.Duration, unit time.Duration) int64 {
 	return int64(math.Ceil(float64(d) / float64(unit)))
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// withService returns a document whose service web has the given keys.
+// withService returns a Compose file whose service web has the given keys.
 func withService(keys string) string {
 	return `
 services:

@@ -8,7 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// validate checks the project as the server will after its uploads are attached.
+// validate runs the same checks that the server will run on the project. Files and
+// build contexts have not been uploaded yet, so it uses placeholders for them.
 func (c *converter) validate(p *Project) {
 	spec := p.Spec.Clone()
 	for key := range p.Uploads {
@@ -24,7 +25,7 @@ func (c *converter) validate(p *Project) {
 	if err := spec.Validate(); err != nil {
 		detail := api.AsError(err).Detail
 		field, _, _ := strings.Cut(detail, ": ")
-		if endsWithRange.MatchString(detail) { // the Compose key lacks the field's unit suffix
+		if endsWithRange.MatchString(detail) { // state the unit, since the Compose key has no _s or _ms suffix
 			detail += timeUnits[unitSuffix.FindString(field)]
 		}
 		c.problems = append(c.problems, composeKey(spec, field)+detail[len(field):])
@@ -38,8 +39,9 @@ func (c *converter) validate(p *Project) {
 	}
 }
 
-// HostAccess is like [api.AppSpec.HostAccess], but returns Compose keys for
-// display, each mount followed by its source in parentheses.
+// HostAccess returns the settings in spec that give the app access to the host. It is
+// like [api.AppSpec.HostAccess], but returns Compose keys for display. The key of a
+// mount is followed by the mount's source in parentheses.
 func HostAccess(spec api.AppSpec) (keys []string) {
 	for _, field := range spec.HostAccess() {
 		key := composeKey(spec, field)
@@ -53,7 +55,8 @@ func HostAccess(spec api.AppSpec) (keys []string) {
 	return keys
 }
 
-// The Compose keys of spec fields that have different names, by path prefix.
+// Spec fields that have a different name in Compose. Each pair is a prefix of the
+// field's path and the Compose key that replaces that prefix.
 var (
 	topLevelKeys = [][2]string{{"secret_files", "secrets"}, {"files", "x-beckon.files"}, {"source", "x-beckon.source"}}
 	serviceKeys  = [][2]string{

@@ -23,7 +23,8 @@ type field struct {
 }
 
 // toNode converts objects, maps with string keys, slices, pointers and scalars
-// to YAML. It escapes string values against interpolation.
+// to YAML. It escapes "$" in string values so that Compose does not interpolate
+// them.
 func toNode(value any) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode}
 	if o, ok := value.(object); ok {

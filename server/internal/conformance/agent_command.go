@@ -96,7 +96,7 @@ func (a *agentFixture) checkForgedCommands(ctx context.Context) error {
 	})
 	a.injectCommands(func() []api.Envelope { return forgeries })
 	mark := a.mark()
-	if err := a.expectHealthy(ctx); err != nil {
+	if err := a.expectCommandSucceeds(ctx); err != nil {
 		return fmt.Errorf("valid command after forged ones: %w", err)
 	}
 	requests := a.requestsSince(mark, func(x exchange) bool { return strings.Contains(x.path, "cmd_conformance-") })
@@ -111,7 +111,7 @@ func (a *agentFixture) checkForgedCommands(ctx context.Context) error {
 func (a *agentFixture) expectRejected(ctx context.Context, what string, modify func(map[string]any)) error {
 	id, data := a.forge(what, modify)
 	a.injectCommands(func() []api.Envelope { return []api.Envelope{a.sign(data)} })
-	if err := a.expectHealthy(ctx); err != nil { // triggers a fetch
+	if err := a.expectCommandSucceeds(ctx); err != nil { // triggers a fetch
 		return err
 	}
 	r, err := a.waitForResult(ctx, id)
@@ -198,7 +198,7 @@ func (a *agentFixture) checkRedelivery(ctx context.Context) error {
 	})
 	_, other := a.forge("", func(m map[string]any) { m["id"], m["kind"] = c.ID, "remove" })
 	a.injectCommands(func() []api.Envelope { return []api.Envelope{a.sign(same), a.sign(other)} })
-	if err := a.expectHealthy(ctx); err != nil {
+	if err := a.expectCommandSucceeds(ctx); err != nil {
 		return err
 	}
 	if acks := a.requestsSince(mark, func(x exchange) bool { return x.is(api.Ack, c.ID) }); len(acks) > 0 {
@@ -275,7 +275,7 @@ func (a *agentFixture) checkAckDenied(ctx context.Context) error {
 	}
 	// Commands run in order, so once this one succeeds, the agent has handled
 	// the earlier ones.
-	if err := a.expectHealthy(ctx); err != nil {
+	if err := a.expectCommandSucceeds(ctx); err != nil {
 		return err
 	}
 	for _, id := range ids {
@@ -328,7 +328,7 @@ func (a *agentFixture) checkResultConflict(ctx context.Context) error {
 		return err
 	}
 	a.setStub(api.PostResult, onlyFor(c.ID, errorResponse(api.ResultConflict)))
-	if err := a.expectHealthy(ctx); err != nil {
+	if err := a.expectCommandSucceeds(ctx); err != nil {
 		return err
 	}
 	if n := len(a.requestsSince(0, isResult)); n != 1 {

@@ -167,10 +167,11 @@ func (a *agentFixture) checkAccessDocument(ctx context.Context) error {
 	})
 }
 
-// expectBadDocumentsIgnored serves two valid documents, a forged one, and then
-// a replay of the first. The "after" parameter of the next request shows which
-// one the agent accepted last. Each call to update must change the document, so
-// that the agent fetches it.
+// expectBadDocumentsIgnored checks that the agent ignores forged and replayed
+// versions of the signed document that e serves, such as the node's configuration.
+// It serves two valid versions, a forged one, and then a replay of the first. The
+// "after" parameter of the next request shows which version the agent accepted last.
+// Each call to update must change the document, so that the agent fetches it.
 func (a *agentFixture) expectBadDocumentsIgnored(
 	ctx context.Context, e api.Endpoint[api.DocumentRequest, api.Envelope], tag seal.Tag, update func() error,
 ) error {
@@ -334,7 +335,7 @@ func (a *agentFixture) checkCARotation(ctx context.Context) error {
 	if _, err := asOperator(ctx, a, api.FinishCA, api.FinishCARequest{Force: true}); err != nil {
 		return err
 	}
-	if err := a.expectHealthy(ctx); err != nil {
+	if err := a.expectCommandSucceeds(ctx); err != nil {
 		return fmt.Errorf("after the old CA was retired: %w", err)
 	}
 	return nil

@@ -30,7 +30,7 @@ func (a *agentFixture) checkIntermediaryErrors(ctx context.Context) error {
 	if len(redirected) > 0 {
 		return expected("no redirect to be followed", len(redirected))
 	}
-	return a.expectHealthy(ctx)
+	return a.expectCommandSucceeds(ctx)
 }
 
 // failHeartbeats applies each stub to one heartbeat and waits until a heartbeat

@@ -94,7 +94,7 @@ type agentFixture struct {
 	command     Command
 	abort       context.CancelCauseFunc // stops the whole run
 	dir         string
-	pin         string
+	pin         string // SHA-256 fingerprint of the server's CA
 	operator    *client.Client
 	signer      seal.Signer
 	clockOffset atomic.Int64 // nanoseconds that the server's clock is ahead
@@ -311,8 +311,8 @@ func (a *agentFixture) waitForResult(ctx context.Context, id string) (r api.Resu
 	return r, err
 }
 
-// expectHealthy checks that the agent can still run a command successfully.
-func (a *agentFixture) expectHealthy(ctx context.Context) error {
+// expectCommandSucceeds checks that the agent can still run a command successfully.
+func (a *agentFixture) expectCommandSucceeds(ctx context.Context) error {
 	c, err := a.enqueue(ctx)
 	if err != nil {
 		return err

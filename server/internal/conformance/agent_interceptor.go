@@ -44,7 +44,7 @@ func routeOf(e api.AnyEndpoint) string {
 type stub func(w http.ResponseWriter, r *http.Request, next http.Handler)
 
 // interceptor sits between the agent and the server. It records every request
-// and applies the current rule's stubs.
+// and applies the stubs installed by the conformance rule that is being checked.
 type interceptor struct {
 	clock  func() time.Time
 	routes *http.ServeMux            // maps a request to its route

@@ -128,7 +128,7 @@ func (a *agentFixture) checkRequestHeaders(ctx context.Context) error {
 		return err
 	}
 	mark := a.mark()
-	if err := a.expectHealthy(ctx); err != nil {
+	if err := a.expectCommandSucceeds(ctx); err != nil {
 		return err
 	}
 	sessions := map[api.AgentSession]bool{}

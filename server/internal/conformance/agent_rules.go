@@ -2,8 +2,8 @@ package conformance
 
 // agentRules lists the requirements for an agent. The rules share one agent, so
 // order matters: join rules come first, and rules that leave the agent stopped
-// or backed off come last. Rules that need a stream precede the one that blocks
-// it, because an agent may remember a failed transport.
+// or backed off come last. Rules that need the event stream precede the rule that
+// blocks the stream, because an agent may remember a failed transport.
 var agentRules = []rule[*agentFixture]{
 	{
 		"CA pin", Core, (*agentFixture).checkPinProtectsToken,

@@ -113,8 +113,9 @@ func agentCommand(t *testing.T, fault string) string {
 	return agentFaultEnv + "='" + fault + "' exec '" + binary + "'"
 }
 
-// failedRules checks an agent and returns the results that are not OK.
-func failedRules(t *testing.T, line string, o Options) (failed []Result) {
+// failedRules runs the conformance suite against the agent that the shell command
+// commandLine starts, and returns the results that are not OK.
+func failedRules(t *testing.T, commandLine string, o Options) (failed []Result) {
 	t.Helper()
 	var output bytes.Buffer
 	o.Timeout = ruleTimeout
@@ -123,7 +124,7 @@ func failedRules(t *testing.T, line string, o Options) (failed []Result) {
 			failed = append(failed, result)
 		}
 	}
-	if err := Agent(t.Context(), Command{Line: line, Output: &output}, o); err != nil {
+	if err := Agent(t.Context(), Command{Line: commandLine, Output: &output}, o); err != nil {
 		t.Error(err)
 	}
 	t.Cleanup(func() {
@@ -157,17 +158,17 @@ func curlAgent(t *testing.T, script string) string {
 func TestRulesDetectAgentFaults(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
-	lines := map[string]string{
+	commandLines := map[string]string{
 		"Envelopes: forged": curlAgent(t, `verify_envelope() { jq -j .data "$1" >"$tmp_dir/command"; }; main "$@"`),
 	}
 	for name := range agentFaults {
-		lines[name] = agentCommand(t, name)
+		commandLines[name] = agentCommand(t, name)
 	}
-	for name, line := range lines {
+	for name, commandLine := range commandLines {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			section, rule, _ := strings.Cut(name, ": ")
-			failed := failedRules(t, line, Options{Profile: Core, Sections: []string{section}})
+			failed := failedRules(t, commandLine, Options{Profile: Core, Sections: []string{section}})
 			if len(failed) != 1 || !strings.HasPrefix(failed[0].Rule, rule) ||
 				!strings.Contains(failed[0].Detail, "expected ") {
 				t.Errorf("want only rule %q to fail, got %+v", rule, failed)

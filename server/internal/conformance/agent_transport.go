@@ -130,7 +130,7 @@ func (a *agentFixture) checkTransportFallback(ctx context.Context) error {
 		if err := a.restart(ctx); err != nil {
 			return err
 		}
-		if err := a.expectHealthy(ctx); err != nil {
+		if err := a.expectCommandSucceeds(ctx); err != nil {
 			return fmt.Errorf("without %s: %w", routeOf(transport), err)
 		}
 	}

@@ -16,6 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/api/seal"
 )
 
+// This file checks the signed documents that a server sends to a node (secrets and SSH
+// access), the secrets of deploy commands, and the handling of agent reports.
+
 // createSecret creates a secret set with one value.
 func (s *serverFixture) createSecret(ctx context.Context, selector api.NodeSelector) (name string, err error) {
 	name = s.uniqueName()
@@ -187,6 +190,7 @@ func (s *serverFixture) checkAccessDocument(ctx context.Context, n *node) error 
 	return nil
 }
 
+// checkReportIsAtomic checks that the server stores no part of a report that it rejects.
 func (s *serverFixture) checkReportIsAtomic(ctx context.Context, n *node) error {
 	other, err := s.join(ctx)
 	if err != nil {

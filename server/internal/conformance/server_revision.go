@@ -18,7 +18,7 @@ func imageService() api.Service {
 	return api.Service{Image: "conformance:1", PullPolicy: api.PullNever}
 }
 
-// startDeploy deploys app and returns the command as n fetches it.
+// startDeploy deploys app, then fetches the deploy command as node n and returns it.
 func (n *node) startDeploy(ctx context.Context, app api.App) (c api.Command, err error) {
 	if _, err := operatorCall(ctx, n.fixture, api.DeployApp, api.DeployAppRequest{App: app.Name}); err != nil {
 		return c, err

@@ -83,7 +83,7 @@ func TestServerConforms(t *testing.T) {
 	checkCleanedUp(t, target)
 }
 
-// checkCleanedUp checks that every node has been revoked or has left.
+// checkCleanedUp checks that every node has been revoked or has left the fleet.
 func checkCleanedUp(t *testing.T, target Target) {
 	t.Helper()
 	nodes, err := client.Call(t.Context(), target.Operator, api.ListNodes, api.ListNodesRequest{

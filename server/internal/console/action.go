@@ -56,12 +56,13 @@ type action[Req, Res any] struct {
 	redirect func(Res) string
 	// resultTemplate names a component that displays the response in the form.
 	resultTemplate string
-	// result returns the data of that component. Default: the response.
+	// result returns the data to pass to resultTemplate. Default: the response.
 	result func(*request, Req, Res) any
 }
 
-// adminOnly returns e with the admin scope, which hides its action from other
-// users. Use it for a request whose fields need more than the endpoint's scope.
+// adminOnly returns a copy of e that requires the admin scope, so that an action
+// with this endpoint is hidden from users who are not admins. Use it if the action
+// sets request fields that need a higher scope than the endpoint itself does.
 func adminOnly[Req, Res any](e api.Endpoint[Req, Res]) api.Endpoint[Req, Res] {
 	e.Scope = api.ScopeAdmin
 	return e
@@ -79,7 +80,7 @@ type dialog struct {
 	Title, Help string
 	Submit      button
 	Fields      []form.Field
-	ShortFields []form.Field // follow Fields, in two columns
+	ShortFields []form.Field // displayed after Fields, in two columns
 	Plan        *api.Plan
 }
 
@@ -132,8 +133,8 @@ func expand(text string, params url.Values) string {
 }
 
 // displayValues returns the values of a parameter as the user should see them.
-// Names can be reused, so a button passes an ID in a parameter such as node, and
-// the name to display in node_name.
+// Resource names can be reused, so a button passes an ID in a parameter such as
+// "node", and the name to display in "node_name".
 func displayValues(params url.Values, param string) []string {
 	if names := params[param+"_name"]; len(names) == len(params[param]) {
 		return names

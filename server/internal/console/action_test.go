@@ -65,8 +65,9 @@ type actionTester struct {
 	builder       fakebuilder.Builder
 }
 
-// do opens the first button for an action on page, or else uses the page's own
-// form. It sets the fields, given as name=value, and submits.
+// do performs an action as the admin. It opens the dialog of the first button for the
+// action on page, or uses the page's own form if there is no such button. It then sets
+// the fields, given as name=value, and submits the form.
 func (a *actionTester) do(page, action string, fields ...string) response {
 	a.t.Helper()
 	a.untested = slices.DeleteFunc(a.untested, func(name string) bool { return name == action })

@@ -14,14 +14,16 @@ func loadEvents(r *request) api.Page[api.Event] {
 	})
 }
 
-// eventPages maps the first word of an event's kind to the pages of its subjects.
+// eventPages maps the first word of an event's kind to the URL prefix of the page
+// for the event's subject, which is the resource that the event is about.
 var eventPages = map[string]string{
 	"batch": "/batches/", "build": "/builds/", "command": "/commands/", "operation": "/operations/",
 	"rollout": "/rollouts/", "upgrade": "/rollouts/",
 }
 
 // eventURL returns the page of an event's subject, or "" if the subject has no
-// page that the user may open.
+// page that the user may open. appLimited is true if the user's access is limited to
+// certain apps.
 func eventURL(e api.Event, appLimited bool) string {
 	resource, _, _ := strings.Cut(e.Kind, "_")
 	if eventPages[resource] == "" || appLimited && resource == "operation" {

@@ -17,7 +17,7 @@ func loadAlerts(r *request) api.Page[api.Alert] {
 // returns nil if the cause is on the page of the alert's app or nodes.
 func alertLink(a api.Alert) *link {
 	switch a.Kind {
-	case api.AlertBuildFailed: // only the remedy has the build's ID
+	case api.AlertBuildFailed: // the build ID appears only in the alert's Remedy text
 		return &link{Label: "Build", URL: strings.TrimSuffix("/builds/"+idPattern.FindString(a.Remedy), "/")}
 	case api.AlertRolloutFailed:
 		if a.App == "" {

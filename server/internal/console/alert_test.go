@@ -6,7 +6,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestAlertsLeadToTheirCause(t *testing.T) {
+func TestAlertsLinkToRelevantPage(t *testing.T) {
 	for want, alert := range map[string]api.Alert{
 		"/mesh":                  {Kind: api.AlertMeshDown},
 		"/routes":                {Kind: api.AlertCertificateFailing},

@@ -54,8 +54,8 @@ func loadApp(r *request) appPage {
 	return p
 }
 
-// loadDeployments returns a short page of active deployments, because each one
-// takes a row per instance.
+// loadDeployments returns a page of active deployments. The page size is small,
+// because each deployment is displayed with one table row per instance.
 func loadDeployments(r *request, req api.ListDeploymentsRequest) api.Page[api.Deployment] {
 	req.Active, req.After, req.Limit = true, r.FormValue("after"), 15
 	return get(r, api.ListDeployments, req)

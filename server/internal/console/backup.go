@@ -36,7 +36,8 @@ func loadBackup(r *request) backupPage {
 	return p
 }
 
-// subjectBackups is the data of the "subject-backups" component.
+// subjectBackups is the data of the "subject-backups" component. A subject is the
+// resource that is backed up, such as a database or a volume.
 type subjectBackups struct {
 	Schedules []api.BackupSchedule
 	Backups   api.Page[api.Backup]
@@ -62,7 +63,8 @@ func restorableBackups(r *request, filter api.SubjectFilter) []api.Backup {
 }
 
 // stepStatus describes a backup's copy or verification in words that need no
-// column heading, such as "Copied", "Copy failed" or "Not copied".
+// column heading, such as "Copied", "Copy failed" or "Not copied". name is the
+// step's name ("Copy"), and done is its label after success ("Copied").
 func stepStatus(step *api.BackupStep, name, done string) status {
 	switch {
 	case step == nil:

@@ -120,8 +120,8 @@ func resourceStatus(text string) status {
 	return status{severityUnknown, text}
 }
 
-// staleClusters lists the online clusters whose inventory is out of date. Offline ones
-// are reported as nodes.
+// staleClusters lists the online clusters whose inventory is out of date. Offline
+// clusters are omitted, because the overview already counts them as offline nodes.
 func staleClusters(r *request) (items []attentionItem) {
 	for _, c := range get(r, api.ListClusters, api.ListClustersRequest{Joined: true}).Items {
 		if c.Status == api.StatusActive && c.Presence == api.Online && c.Inventory.State == api.InventoryStale {
@@ -176,7 +176,7 @@ var clusterActions = map[string]anyAction{
 		label: "Reconnect", submitLabel: "Create command", title: "Reconnect $cluster",
 		help:   "This creates a Helm command that gives the existing release a new join token.",
 		fields: []form.Field{{Name: "labels", Label: "Labels"}, allowSignedField},
-		prepare: func(r *request, d *dialog) { // the new identity inherits neither setting
+		prepare: func(r *request, d *dialog) { // the reconnected cluster does not inherit these settings
 			n := get(r, api.GetNode, api.NodeRequest{Node: r.FormValue("cluster")})
 			d.set("labels", n.Labels)
 			d.set("signed", n.AllowSigned)
@@ -194,8 +194,9 @@ var clusterActions = map[string]anyAction{
 	},
 }
 
-// fillScope also records the initial values in hidden fields. Only what the user
-// changes is submitted, so a dialog that was left open cannot undo another change.
+// fillScope builds the dialog that edits which resources are collected from a cluster.
+// It records the initial values in hidden fields, so that parseScope can request only
+// what the user changed. A dialog that was left open then cannot undo another change.
 func fillScope(r *request, d *dialog) {
 	c := get(r, api.GetCluster, api.ClusterRequest{Cluster: r.FormValue("cluster")})
 	tier, excluded := strconv.Itoa(c.Scope.Tier), strings.Join(c.Scope.ExcludedNamespaces, ", ")
@@ -241,7 +242,8 @@ func parseScope(v *form.Values) api.UpdateClusterRequest {
 	return req
 }
 
-// previewScope lists what a narrower scope deletes.
+// previewScope describes the inventory data that the server would delete because req
+// stops collecting it.
 func previewScope(r *request, req api.UpdateClusterRequest) (effects []string) {
 	c := get(r, api.GetCluster, api.ClusterRequest{Cluster: req.Cluster})
 	scope := api.InventoryScope{Tier: c.Scope.Tier, PausedCollectors: req.Pause}

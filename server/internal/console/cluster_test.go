@@ -27,7 +27,7 @@ func reportInventory(t *testing.T, a *fakekube.Agent) {
 	}
 }
 
-func (a *actionTester) expectScope(cluster string, want api.InventoryScope) {
+func (a *actionTester) expectInventoryScope(cluster string, want api.InventoryScope) {
 	a.t.Helper()
 	if got := simfleet.Must(a.sim, api.GetCluster, api.ClusterRequest{Cluster: cluster}).Scope; !got.Equal(want) {
 		a.t.Errorf("scope = %+v, want %+v", got, want)
@@ -58,12 +58,12 @@ func (a *actionTester) testClusters() {
 	scope := api.InventoryScope{
 		Tier: 1, PausedCollectors: []api.Collector{api.CollectorIngresses}, ExcludedNamespaces: []string{"hr"},
 	}
-	a.expectScope("prod", scope)
+	a.expectInventoryScope("prod", scope)
 	a.expectText(cluster, "The Helm release allows tier 2")
 	a.expectText(cluster+"/resources?kind=po", "Pods are collected at tier 2, but the cluster is at tier 1")
 	a.do(settings, "node/settings", "level=debug")
 	a.expectText(settings, "Log level Debug")
-	a.expectScope("prod", scope)
+	a.expectInventoryScope("prod", scope)
 
 	a.expectText("/actions/node/revoke?node=prod", "until you run helm uninstall")
 	a.do(settings, "node/revoke")

@@ -20,7 +20,7 @@ func loadCommand(r *request) api.CommandStatus {
 
 // commandApp returns the name of the app that a command affects, or "".
 func commandApp(c api.CommandStatus) string {
-	var payload api.ServicesPayload // every app command has its "app" field
+	var payload api.ServicesPayload // the payload of every app command has an "app" field
 	if json.Unmarshal(c.Payload, &payload) != nil {
 		return ""
 	}
@@ -53,7 +53,7 @@ func kindField() form.Field {
 	return f
 }
 
-func targetBatch(v *form.Values) api.ChangeBatchRequest {
+func buildChangeBatchRequest(v *form.Values) api.ChangeBatchRequest {
 	return api.ChangeBatchRequest{ID: v.String("id")}
 }
 
@@ -101,12 +101,12 @@ var commandActions = map[string]anyAction{
 		redirect: func(res api.CreateBatchResponse) string { return "/batches/" + res.ID },
 	},
 	"batch/resume": action[api.ChangeBatchRequest, api.Batch]{
-		endpoint: api.ResumeBatch, build: targetBatch,
+		endpoint: api.ResumeBatch, build: buildChangeBatchRequest,
 		label: "Resume", title: "Resume $kind for $target?", message: "Batch resumed",
 		help: "The remaining nodes receive the command.",
 	},
 	"batch/cancel": action[api.ChangeBatchRequest, api.Batch]{
-		endpoint: api.CancelBatch, build: targetBatch, destructive: true,
+		endpoint: api.CancelBatch, build: buildChangeBatchRequest, destructive: true,
 		label: "Cancel batch", title: "Cancel $kind for $target?", message: "Batch canceled",
 		help: "Commands that have already started continue.",
 	},

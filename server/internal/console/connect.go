@@ -14,6 +14,7 @@ var allowSignedField = form.Field{
 	Help: "The agent signs its requests if the proxy drops its client certificate.",
 }
 
+// loadConnect loads the "Connect a machine" page, whose form creates a join token.
 func loadConnect(r *request) dialog {
 	r.require(api.CreateJoinToken)
 	return connectActions["join-token/create"].dialog(r, "/actions/join-token/create")
@@ -39,6 +40,7 @@ func loadConnectProgress(r *request) (p connectProgressPage) {
 	return p
 }
 
+// section returns the URL of the sidebar link to highlight.
 func (p connectProgressPage) section() string {
 	if p.Cluster != nil {
 		return "/clusters"

@@ -1,8 +1,8 @@
 // Package console serves the web console.
 //
-// Apart from sign-in, the console has no access to the services. It calls the
-// operator API in process with the user's credential, so the API's
-// authorization, validation and audit apply to everything it does.
+// Apart from sign-in, the console has no direct access to the server's internal
+// services. It calls the operator API in process with the user's credential, so the
+// API's authorization, validation and audit apply to everything it does.
 package console
 
 import (
@@ -27,7 +27,8 @@ type Config struct {
 	Log       *slog.Logger
 }
 
-// Console is the handler of the operator listener.
+// Console is the top-level HTTP handler on the port that serves the console and the
+// operator (REST) API.
 type Console struct {
 	cfg       Config
 	mux       *http.ServeMux

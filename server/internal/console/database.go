@@ -192,7 +192,7 @@ var databaseActions = map[string]anyAction{
 		label: "Change limits", submitLabel: "Save", title: "Limits of $database", message: "Limits saved",
 		help: "Empty fields are unchanged. Changing the memory limit restarts a running database.",
 		prepare: func(r *request, d *dialog) {
-			db := currentDatabase(r)
+			db := formDatabase(r)
 			d.Fields = limitFields(bytesize.Format(db.StorageBytes), bytesize.Format(db.MemBytes))
 		},
 		build: func(v *form.Values) api.UpdateDatabaseRequest {
@@ -206,7 +206,7 @@ var databaseActions = map[string]anyAction{
 		endpoint: adminOnly(api.UpdateDatabase), fields: []form.Field{allowedAppsField},
 		label: "Edit allowed apps", submitLabel: "Save", title: "Access to $database", message: "Access saved",
 		help:    "Whoever can deploy one of these apps can read and change all of the data.",
-		prepare: func(r *request, d *dialog) { d.set("apps", strings.Join(currentDatabase(r).AllowedApps, ", ")) },
+		prepare: func(r *request, d *dialog) { d.set("apps", strings.Join(formDatabase(r).AllowedApps, ", ")) },
 		build: func(v *form.Values) api.UpdateDatabaseRequest {
 			apps := append([]string{}, v.List("apps")...) // nil would retain the old list
 			return api.UpdateDatabaseRequest{DatabaseActionRequest: targetDatabase(v), AllowedApps: apps}
@@ -247,7 +247,7 @@ var databaseActions = map[string]anyAction{
 		help: "All current data is replaced by the backup, and apps must reconnect. " +
 			"A safety backup is taken first. If the restore fails, the database is unchanged.",
 		prepare: func(r *request, d *dialog) {
-			db := currentDatabase(r)
+			db := formDatabase(r)
 			others := slices.DeleteFunc(restorableBackups(r, api.SubjectFilter{Type: api.SubjectDatabase}),
 				func(b api.Backup) bool { return b.Subject.DatabaseID == db.ID || b.Version > db.Version })
 			own := restorableBackups(r, api.SubjectFilter{Database: db.ID})
@@ -304,13 +304,15 @@ func targetDatabase(v *form.Values) api.DatabaseActionRequest {
 	return api.DatabaseActionRequest{Database: v.String("database")}
 }
 
-func currentDatabase(r *request) api.Database {
+// formDatabase fetches the database that the request's form names.
+func formDatabase(r *request) api.Database {
 	return get(r, api.GetDatabase, api.DatabaseRequest{Database: r.FormValue("database")})
 }
 
 func databaseURL(res api.OperationResponse) string { return "/databases/" + res.Subject.DatabaseID }
 
-// limitFields returns the limit fields, with the values that apply if they are empty.
+// limitFields returns the storage and memory limit fields. The arguments are their
+// placeholders, which show the values that apply if the fields are left empty.
 func limitFields(storage, memory string) []form.Field {
 	fields := []form.Field{storageField, memoryField}
 	fields[0].Placeholder, fields[1].Placeholder = storage, memory
@@ -353,7 +355,7 @@ func parseImport(v *form.Values) api.ImportDatabaseRequest {
 
 func explainRemoval(r *request, d *dialog) {
 	const retention = "Its backups are deleted 7 days later. Until then, you can restore one into a new database."
-	switch currentDatabase(r).State {
+	switch formDatabase(r).State {
 	case api.DatabaseLost:
 		d.Help = "Its node is gone, so no final backup can be taken. " + retention
 		return

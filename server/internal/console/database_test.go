@@ -19,9 +19,9 @@ func createDatabase(sim *simfleet.Fleet, name string) {
 	waitForAgents()
 }
 
-// operate is like do, but waits for the operation to finish and returns the
+// doAndWait is like do, but waits for the operation to finish and returns the
 // page that the action redirects to.
-func (a *actionTester) operate(page, action string, fields ...string) response {
+func (a *actionTester) doAndWait(page, action string, fields ...string) response {
 	a.t.Helper()
 	var result struct{ Location string }
 	a.do(page, action, fields...).decode(&result)
@@ -42,15 +42,15 @@ func (u user) upload(content string) string {
 func (a *actionTester) testDatabases() {
 	const db, ok = "/databases/orders", http.StatusOK
 	a.expectText("/databases", "No databases yet")
-	a.operate("/databases", "database/create",
+	a.doAndWait("/databases", "database/create",
 		"name=orders", "version=15", "storage=1.5g", "memory=256 MiB", "node=web-1", "password=s3cret-one").
 		expect(ok, "orders Running PostgreSQL 15 on web-1").expect(ok, "of 1.5 GiB Connections 3 Memory limit 256 MiB")
-	a.operate(db, "database/limits", "storage=1g").expect(ok, "orders Read-only").expect(ok, "Memory limit 256 MiB")
+	a.doAndWait(db, "database/limits", "storage=1g").expect(ok, "orders Read-only").expect(ok, "Memory limit 256 MiB")
 	a.expectText("/", "Database orders: read-only")
-	a.operate(db, "database/limits", "storage=2g").expect(ok, "orders Running")
-	a.operate(db, "database/stop").expect(ok, "orders Stopped")
-	a.operate(db, "database/start").expect(ok, "orders Running")
-	a.operate(db, "database/rotate-password", "password=s3cret-two").expect(ok, "Rotate password of orders Succeeded")
+	a.doAndWait(db, "database/limits", "storage=2g").expect(ok, "orders Running")
+	a.doAndWait(db, "database/stop").expect(ok, "orders Stopped")
+	a.doAndWait(db, "database/start").expect(ok, "orders Running")
+	a.doAndWait(db, "database/rotate-password", "password=s3cret-two").expect(ok, "Rotate password of orders Succeeded")
 	a.do(db, "database/access", "apps=shop, blog")
 	a.expectText(db, "Allowed blog, shop")
 	a.do(db, "database/access", "apps=")
@@ -59,20 +59,20 @@ func (a *actionTester) testDatabases() {
 	waitForAgents()
 	a.expectText(db+"/logs", "ready to accept connections")
 
-	a.operate(db, "database/import-file", "transfer_id="+a.admin.upload("-- first")).expect(ok, "orders Succeeded")
-	a.operate(db, "database/backup").expect(ok, "Backup of orders Succeeded")
+	a.doAndWait(db, "database/import-file", "transfer_id="+a.admin.upload("-- first")).expect(ok, "orders Succeeded")
+	a.doAndWait(db, "database/backup").expect(ok, "Backup of orders Succeeded")
 	backup := a.firstLink(db+"/backups", "/backups/")
-	a.operate(backup, "backup/verify").expect(ok, "Verify orders Succeeded")
+	a.doAndWait(backup, "backup/verify").expect(ok, "Verify orders Succeeded")
 	a.admin.get(backup).expect(ok, "Off-node copy Succeeded").expect(ok, "Verification Succeeded")
-	failed := a.operate(db, "database/import-url", "url="+fakedb.InvalidDumpURL+"?s3cret", "replace=true").
+	failed := a.doAndWait(db, "database/import-url", "url="+fakedb.InvalidDumpURL+"?s3cret", "replace=true").
 		expect(ok, "Import into orders Failed").expect(ok, "failed at line 2 of the dump")
 	if strings.Contains(failed.body, "s3cret") {
 		a.t.Errorf("the operation's page shows the import URL: %s", textOf(failed.doc))
 	}
-	a.operate(db, "database/import-file", "transfer_id="+a.admin.upload("-- second"), "replace=true")
+	a.doAndWait(db, "database/import-file", "transfer_id="+a.admin.upload("-- second"), "replace=true")
 	a.expectExport(db, "-- second")
 	a.expectExport(backup, "-- first")
-	a.operate(backup, "database/restore").expect(ok, "Restore orders Succeeded").expect(ok, "Safety backup")
+	a.doAndWait(backup, "database/restore").expect(ok, "Restore orders Succeeded").expect(ok, "Safety backup")
 	a.expectExport(db, "-- first")
 
 	a.do(db+"/backups", "schedule/create", "name=nightly", "zone=Asia/Tokyo", "keep=3", "local=true")
@@ -82,22 +82,22 @@ func (a *actionTester) testDatabases() {
 	if got.BackupPolicy != want {
 		a.t.Errorf("policy after editing = %+v, want %+v", got.BackupPolicy, want)
 	}
-	a.operate(db+"/backups", "schedule/run").expect(ok, "Backup of orders Succeeded")
+	a.doAndWait(db+"/backups", "schedule/run").expect(ok, "Backup of orders Succeeded")
 	a.admin.get("/backups").expect(ok, "Scheduled: nightly").expect(ok, "Not copied").expect(ok, "Copied Verified")
 	a.do("/backups/schedules", "schedule/remove")
 	a.do(backup, "backup/remove")
 	a.admin.get(backup).expect(http.StatusNotFound, "")
 
-	a.operate(db, "database/remove").expect(ok, "orders Removed").expect(ok, "its backups will be deleted in 6 days")
-	a.operate(db, "database/create-from-backup", "node=web-2").expect(ok, "orders Running PostgreSQL 15 on web-2")
+	a.doAndWait(db, "database/remove").expect(ok, "orders Removed").expect(ok, "its backups will be deleted in 6 days")
+	a.doAndWait(db, "database/create-from-backup", "node=web-2").expect(ok, "orders Running PostgreSQL 15 on web-2")
 	a.expectExport(db, "-- first")
-	a.operate(db, "database/remove", "skip_backup=true").expect(ok, "orders Removed")
+	a.doAndWait(db, "database/remove", "skip_backup=true").expect(ok, "orders Removed")
 }
 
 // expectExport exports from a database's or a backup's page and checks the download.
 func (a *actionTester) expectExport(page, want string) {
 	a.t.Helper()
-	link := a.operate(page, "database/export").expect(http.StatusOK, "Download").attributes("href", "/transfers/")[0]
+	link := a.doAndWait(page, "database/export").expect(http.StatusOK, "Download").attributes("href", "/transfers/")[0]
 	if got := a.admin.get(link).expect(http.StatusOK, "").body; got != want {
 		a.t.Errorf("export from %s = %q, want %q", page, got, want)
 	}
@@ -109,11 +109,11 @@ func (a *actionTester) testVolumeBackups() {
 	a.do("/deploy", "app/deploy", "app=notes", "node=web-1", "compose="+shopCompose)
 	waitForAgents()
 	volume := a.firstLink("/volumes?app=notes", "/volumes/")
-	a.operate(volume, "volume/backup").expect(ok, "Backup of notes/data Succeeded")
+	a.doAndWait(volume, "volume/backup").expect(ok, "Backup of notes/data Succeeded")
 	backup := a.firstLink(volume, "/backups/")
-	a.operate(volume, "volume/restore", "backup="+strings.TrimPrefix(backup, "/backups/")).
+	a.doAndWait(volume, "volume/restore", "backup="+strings.TrimPrefix(backup, "/backups/")).
 		expect(ok, "Restore notes/data Succeeded Volume on web-1")
-	a.operate(backup, "volume/restore", "node=web-2").expect(ok, "Restore notes/data Succeeded Volume on web-2")
+	a.doAndWait(backup, "volume/restore", "node=web-2").expect(ok, "Restore notes/data Succeeded Volume on web-2")
 
 	a.do(volume, "schedule/create", "name=notes", "live=true")
 	a.do(volume, "schedule/edit", "keep=2")

@@ -15,8 +15,9 @@ const (
 	sourceService = "service" // one service to build
 )
 
+// editorPage is the data of the page that creates or edits an app.
 type editorPage struct {
-	Source     string             // empty for a pasted Compose file
+	Source     string             // sourceProject, sourceService, or empty for a pasted Compose file
 	Repository *api.ComposeSource // where the edited app's Compose file is, if in git
 	App        string             // empty for a new app
 	Revision   int64              // the revision being edited

@@ -105,7 +105,8 @@ func relativeTime(t, now time.Time) string {
 // count returns a phrase such as "1 node" or "5,000 nodes".
 func count(n int, noun string) string { return english.Plural(n, noun, "") }
 
-// listNames joins the first few of total names and counts the rest.
+// listNames joins up to 10 names and appends the number of omitted names. total is
+// the full count, which may exceed len(names).
 func listNames(names []string, total int) string { return api.JoinNames(names, total, 10) }
 
 // titleFor converts an API constant such as rolled_back to "Rolled back".

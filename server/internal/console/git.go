@@ -12,7 +12,8 @@ func loadGitCredentials(r *request) api.Page[api.GitCredential] {
 	return get(r, api.ListGitCredentials, api.ListGitCredentialsRequest{PageRequest: r.pageRequest()})
 }
 
-// savedWebhook is what the user must enter at the git host.
+// savedWebhook holds the values that the user must enter in the webhook settings of
+// the git hosting service.
 type savedWebhook struct{ URL, Secret string }
 
 var gitActions = map[string]anyAction{
@@ -93,6 +94,7 @@ func gitLoginAction(label, title, help, exampleURL string, first, second form.Fi
 	}
 }
 
+// fillWebhook adds the host access checkbox to the webhook dialog, for admins only.
 func fillWebhook(r *request, d *dialog) {
 	if !r.identity.Scope.Includes(api.ScopeAdmin) {
 		return

@@ -46,7 +46,7 @@ type view[T any] struct {
 // layout has the methods that every page template can call.
 type layout struct {
 	r       *request
-	Section string
+	Section string // URL of the sidebar link to highlight
 }
 
 func (l layout) User() api.Identity       { return l.r.identity }
@@ -122,7 +122,8 @@ type button struct {
 }
 
 // Action returns a button that opens an action's dialog, or nil if the user may
-// not perform it. params are alternating names and values.
+// not perform the action. params are the alternating names and values of the
+// dialog's query parameters.
 func (l layout) Action(name string, params ...any) (*button, error) {
 	a, ok := l.r.console.actions[name]
 	if !ok {

@@ -56,7 +56,8 @@ func TestPagePermissions(t *testing.T) {
 	})
 }
 
-// Some requests need a higher scope than their endpoint does.
+// Some actions, such as editing a privileged app, need the admin scope although their
+// endpoint accepts a lower scope. The console must offer them only to admins.
 func TestAdminActionsAreHiddenFromDeployTokens(t *testing.T) {
 	t.Parallel()
 	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {

@@ -61,7 +61,7 @@ func loadTemplates(clock func() time.Time, appLimited bool) templateSets {
 	return sets
 }
 
-// renderPage writes a whole document. section is the sidebar link to highlight.
+// renderPage writes a complete HTML page. section is the sidebar link to highlight.
 func renderPage[T any](r *request, status int, name, section string, data T) error {
 	return r.render(status, name, "layout", view[T]{layout{r, section}, data})
 }

@@ -24,6 +24,7 @@ func loadRollout(r *request) rolloutPage {
 	return rolloutPage{rollout, nodes, app != nil && app.Revision == rollout.Revision && canRollBack(*app)}
 }
 
+// section returns the URL of the sidebar link to highlight.
 func (p rolloutPage) section() string {
 	if p.Rollout.Kind == api.RolloutOfAgent {
 		return "/nodes"
@@ -31,7 +32,7 @@ func (p rolloutPage) section() string {
 	return "/apps"
 }
 
-// rolloutSubject completes the phrase "rollout of".
+// rolloutSubject returns what is being rolled out: an app's name or "agent VERSION".
 func rolloutSubject(r api.Rollout) string {
 	if r.Kind == api.RolloutOfAgent {
 		return "agent " + r.AgentVersion
@@ -44,13 +45,13 @@ func rolloutSubject(r api.Rollout) string {
 // revision.
 func canRollBack(app api.App) bool { return app.Revision > 1 && app.Status.FallbackRevision == 0 }
 
-func targetRollout(v *form.Values) api.ChangeRolloutRequest {
+func changeRolloutRequest(v *form.Values) api.ChangeRolloutRequest {
 	return api.ChangeRolloutRequest{Rollout: v.String("id")}
 }
 
 var rolloutActions = map[string]anyAction{
 	"rollout/pause": action[api.ChangeRolloutRequest, api.Rollout]{
-		endpoint: api.PauseRollout, build: targetRollout,
+		endpoint: api.PauseRollout, build: changeRolloutRequest,
 		label: "Pause", title: "Pause the rollout of $subject?", message: "Rollout paused",
 		help: "Nodes that are updating finish, but no more are started.",
 	},
@@ -61,11 +62,11 @@ var rolloutActions = map[string]anyAction{
 			Name: "skip", Type: "checkbox", Label: "Skip the nodes that failed", Help: "Otherwise they are retried.",
 		}},
 		build: func(v *form.Values) api.ResumeRolloutRequest {
-			return api.ResumeRolloutRequest{ChangeRolloutRequest: targetRollout(v), SkipFailed: v.Bool("skip")}
+			return api.ResumeRolloutRequest{ChangeRolloutRequest: changeRolloutRequest(v), SkipFailed: v.Bool("skip")}
 		},
 	},
 	"rollout/cancel": action[api.ChangeRolloutRequest, api.Rollout]{
-		endpoint: api.CancelRollout, build: targetRollout, destructive: true,
+		endpoint: api.CancelRollout, build: changeRolloutRequest, destructive: true,
 		label: "Cancel rollout", title: "Cancel the rollout of $subject?", message: "Rollout canceled",
 		help: "Nodes that were already updated are not rolled back.",
 	},

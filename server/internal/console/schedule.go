@@ -40,22 +40,22 @@ var scheduleActions = map[string]anyAction{
 		fields: newScheduleFields(api.SubjectServer), message: "Saved $name",
 	},
 	"schedule/edit": putScheduleAction{
-		endpoint: api.PutBackupSchedule, build: parseSchedule, prepare: fillSchedule,
+		endpoint: api.PutBackupSchedule, build: parseSchedule, prepare: prepareEditScheduleDialog,
 		label: "Edit", submitLabel: "Save", title: "Edit the schedule $name", message: "Saved $name",
 	},
 	"schedule/run": action[api.BackupScheduleRequest, api.OperationResponse]{
-		endpoint: api.RunBackupSchedule, build: targetSchedule, redirect: operationURL,
+		endpoint: api.RunBackupSchedule, build: parseScheduleName, redirect: operationURL,
 		label: "Run now", title: "Run the schedule $name now?", message: "Backup started",
 		help: "The backup counts toward the schedule's retention, so its oldest backup may be deleted.",
 	},
 	"schedule/remove": action[api.BackupScheduleRequest, api.BackupSchedule]{
-		endpoint: api.DeleteBackupSchedule, build: targetSchedule, destructive: true,
+		endpoint: api.DeleteBackupSchedule, build: parseScheduleName, destructive: true,
 		label: "Remove", title: "Remove the schedule $name?", message: "Removed $name",
 		help: "It takes no more backups. Its existing backups are retained.",
 	},
 }
 
-func targetSchedule(v *form.Values) api.BackupScheduleRequest {
+func parseScheduleName(v *form.Values) api.BackupScheduleRequest {
 	return api.BackupScheduleRequest{Name: v.String("name")}
 }
 
@@ -97,7 +97,7 @@ func policyFields(subject api.SubjectType, p api.BackupPolicy) []form.Field {
 	return fields
 }
 
-func fillSchedule(r *request, d *dialog) {
+func prepareEditScheduleDialog(r *request, d *dialog) {
 	s := findSchedule(r, r.FormValue("name"))
 	if s == nil {
 		r.err = cmp.Or[error](r.err, api.Errorf(api.NotFound, "the schedule no longer exists"))

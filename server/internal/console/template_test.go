@@ -12,7 +12,8 @@ import (
 	"github.com/jba/templatecheck"
 )
 
-// Type checking also covers the branches that no other test renders.
+// Each template is type-checked against its data, which also covers the template
+// branches that no other test renders.
 func TestTemplatesMatchTheirData(t *testing.T) {
 	sets := loadTemplates(time.Now, false)
 	pages := map[string]any{"error": view[*api.Error]{}, "sign-in": view[signInPage]{}}

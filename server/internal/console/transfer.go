@@ -4,8 +4,9 @@ import (
 	"net/http"
 )
 
-// transferRoutes are the operator API's transfer endpoints that the console also
-// serves, without their /api/v1 prefix. The API itself does not accept cookies.
+// transferRoutes are the operator API's endpoints for uploading and downloading
+// temporary files ("transfers"), such as database dumps. The console also serves them,
+// without their /api/v1 prefix, because the API itself does not accept cookies.
 var transferRoutes = []string{
 	"POST /transfers", "GET /transfers/{id}", "PUT /transfers/{id}/content", "GET /transfers/{id}/content",
 }
@@ -13,7 +14,7 @@ var transferRoutes = []string{
 // forwardTransfer passes a request to the API with the user's credential. The API
 // streams the body and handles ranges, so a browser can resume a download.
 func forwardTransfer(r *request) error {
-	if r.Method == http.MethodPut { // parseForm has checked a POST
+	if r.Method == http.MethodPut { // parseForm has already checked the origin of a POST
 		if err := r.console.cfg.SignIn.CheckOrigin(r.Request); err != nil {
 			return err
 		}

@@ -154,8 +154,8 @@ func parseUpgrade(v *form.Values, selector api.NodeSelector) api.UpgradeAgentsRe
 	}
 }
 
-// previewUpgrade returns the plan of an upgrade. It sets r.err if the upgrade
-// would do nothing.
+// previewUpgrade returns lines of text that describe what an upgrade would do. It
+// sets r.err if the upgrade would do nothing.
 func previewUpgrade(r *request, req api.UpgradeAgentsRequest) []string {
 	req.DryRun = true
 	plan := get(r, api.UpgradeAgents, req)

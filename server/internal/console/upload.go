@@ -50,7 +50,8 @@ func (a uploadAction[Res]) submit(r *request) error {
 	return r.writeSuccess(a.message(res), "")
 }
 
-// idleTimeoutReader reads a request body for as long as the client keeps sending it.
+// idleTimeoutReader extends the connection's read deadline before each read of a
+// request body, so that an upload times out only if the client stops sending.
 type idleTimeoutReader struct {
 	body io.Reader
 	conn *http.ResponseController

@@ -132,7 +132,7 @@ func (r response) decode(value any) {
 	}
 }
 
-// attributes returns the values of an attribute that start with prefix.
+// attributes returns every value of the named HTML attribute that starts with prefix.
 func (r response) attributes(name, prefix string) (values []string) {
 	for n := range r.doc.Descendants() {
 		if value, ok := attribute(n, name); ok && strings.HasPrefix(value, prefix) {

@@ -57,9 +57,9 @@ type Config struct {
 	// uptime, before its apps move to other nodes. It applies only to stateless apps
 	// that run on a fixed number of nodes ([api.Placement.Count]).
 	RescheduleAfter time.Duration
-	// ReportTimeout is how long after a node reconnects to a restored server the
-	// controller waits for its report. It applies only to nodes that are not
-	// expected to have any apps.
+	// ReportTimeout is how long the controller waits for a node to report its apps
+	// after it reconnects to a server that was restored from a backup. It applies
+	// only to nodes that are not expected to have any apps.
 	ReportTimeout time.Duration
 }
 
@@ -93,8 +93,8 @@ const (
 	// It limits convergence to a few percent of a core in a fleet of any size.
 	cooldownPerNode = 500 * time.Microsecond
 	// resyncFactor sets the resync period, after which convergence runs even if no
-	// change was detected. It is a multiple of the interval or the cooldown,
-	// whichever is longer.
+	// change was detected. The period is this multiple of the interval passed to
+	// Run or of the cooldown, whichever is longer.
 	resyncFactor = 6
 )
 
@@ -157,8 +157,8 @@ func (c *Controller) logFailure(ctx context.Context, err error) {
 	}
 }
 
-// advance steps each running rollout as far as it can go. It reports whether any
-// of them is waiting for time to pass.
+// advance steps each running rollout as far as it can go. It reports whether the
+// health of any rollout's current batch is still unconfirmed and must be polled.
 func (c *Controller) advance(ctx context.Context) (poll bool, err error) {
 	if err := c.cfg.Presence.Sync(ctx); err != nil {
 		return false, err

@@ -81,7 +81,8 @@ func loadPlanner(
 		hosts[i].rolloutState = members[hosts[i].ID].State
 	}
 	p := newPlanner(d, hosts)
-	// The load on nodes is costly to read, and matters only when choosing new ones.
+	// Each node's app count and reserved resources are expensive to read. They matter
+	// only if a placement with a node count selects a node that lacks the app.
 	for i, h := range hosts {
 		if f.ids == nil && !h.hasApp() && (d.stable.Placement.Count > 0 && p.stableDecisions[i].Selected ||
 			d.next.Placement.Count > 0 && p.nextDecisions[i].Selected) {
@@ -127,7 +128,8 @@ func lockApp(tx *store.Tx, id string) error {
 }
 
 // apply carries out one app's plan: it cancels obsolete deploys, updates the open
-// rollout's members, queues commands and stores the remaining drift.
+// rollout's members, queues commands and stores a description of how
+// the nodes still differ from the desired placement (the drift).
 func (c *Controller) apply(ctx context.Context, p *planner, members map[string]rollout.Member) error {
 	st := c.cfg.Store
 	if err := updateInChunks(ctx, st, p.desired, p.planDeployCancellations(), c.cancelUnackedDeploys); err != nil {
@@ -289,8 +291,8 @@ func (c *Controller) unchangedHosts(tx *store.Tx, d desired, hosts []*host) (map
 }
 
 func (c *Controller) remove(tx *store.Tx, a appRow, h *host) error {
-	// With a deployment ID, the agent does not remove a different deployment of the
-	// app that the server has no record of.
+	// The agent removes the app only if DeploymentID is its current deployment. This
+	// protects a deployment that the server has no record of.
 	p := api.RemovePayload{AppID: a.id, App: a.name, DeploymentID: h.deploymentID}
 	if a.removing {
 		p.DeploymentID, p.Volumes = "", a.removeVolumes

@@ -13,7 +13,7 @@ import (
 
 func TestNodesFollowTheDeployedPlacement(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		undeployed := f.definition(api.Placement{Node: "a"}, atOnce)
 		f.must(f.Apps.Put(f.ctx, api.PutAppRequest{App: "web", AppDefinition: undeployed}))
 		f.join("c")
@@ -31,9 +31,9 @@ func TestNodesFollowTheDeployedPlacement(t *testing.T) {
 	})
 }
 
-func TestPlacementChangeRemovesOnlyAfterCompletion(t *testing.T) {
+func TestPlacementChangeRemovesOldCopyOnlyAfterRolloutCompletes(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(api.Placement{Node: "a"})
+		f.deployAndSucceed(api.Placement{Node: "a"})
 		onB := api.Placement{Node: "b"}
 		plan, err := f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: f.definition(onB, atOnce)})
 		f.check(err)
@@ -66,10 +66,10 @@ func TestIneligibleNodeIsExplainedAndCatchesUp(t *testing.T) {
 	})
 }
 
-func TestChangedNodeValuesRedeploy(t *testing.T) {
+func TestRenamingNodeRedeploysAppThatUsesNodeName(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		f.service.NodeEnv = map[string]string{"NODE": "name"}
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.setNode("a", "name", "z")
 		f.agents["z"] = f.agents["a"]
 		f.wantCommands("z:1")
@@ -82,7 +82,7 @@ func TestChangedNodeValuesRedeploy(t *testing.T) {
 
 func TestStoppedAppIsNotStarted(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.deploy(siteA, oneByOne)
 		f.succeed("a")
 		f.must(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"}))
@@ -96,7 +96,7 @@ func TestStoppedAppIsNotStarted(t *testing.T) {
 
 func TestRemovalIsRetriedAfterItsCommandExpires(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.setOffline("a")
 		f.must(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web", Volumes: true}))
 		f.Clock.Advance(api.DefaultCommandTTL)
@@ -115,7 +115,7 @@ func TestRemovalIsRetriedAfterItsCommandExpires(t *testing.T) {
 func TestNonAdminDeploySkipsNewNodeWithAdminOnlyVolumes(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
 		f.ctx = servertest.Operator(f.t, api.ScopeDeploy)
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.join("b")
 		f.report("b", api.Report{Volumes: []api.VolumeStatus{{App: "web", Key: "data"}}})
 		f.Exec(f.t, `UPDATE volumes SET host_access = TRUE`)
@@ -126,7 +126,7 @@ func TestNonAdminDeploySkipsNewNodeWithAdminOnlyVolumes(t *testing.T) {
 
 func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
-		f.install(oneNodeAtSiteA)
+		f.deployAndSucceed(oneNodeAtSiteA)
 		f.setOffline("a")
 		f.elapse(rescheduleAfter)
 		f.wantCommands("")
@@ -149,11 +149,11 @@ func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
 
 func TestServerOutageMovesNothing(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
-		f.install(oneNodeAtSiteA)
+		f.deployAndSucceed(oneNodeAtSiteA)
 		f.Clock.Advance(time.Hour)
 		f.restart()
 		f.setOffline("a")
-		f.wantCommands("") // downtime does not count
+		f.wantCommands("") // the server's downtime does not count as time offline
 		f.setOffline("")
 		f.setOffline("a b")
 		f.elapse(2 * rescheduleAfter)
@@ -165,7 +165,7 @@ func TestServerOutageMovesNothing(t *testing.T) {
 
 func TestDrainStartsReplacementFirst(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
-		f.install(oneNodeAtSiteA)
+		f.deployAndSucceed(oneNodeAtSiteA)
 		f.setNode("a", "availability", api.Draining)
 		f.wantCommands("")
 		f.wantNodeApps("a", "Action:blocked")
@@ -179,7 +179,7 @@ func TestDrainStartsReplacementFirst(t *testing.T) {
 
 func TestVolumesTieAppToItsNode(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(oneNodeAtSiteA)
+		f.deployAndSucceed(oneNodeAtSiteA)
 		f.report("a", api.Report{Volumes: []api.VolumeStatus{{App: "web", Key: "data", InUse: true}}})
 		f.setOffline("a")
 		f.elapse(2 * rescheduleAfter)
@@ -207,9 +207,9 @@ func TestCountPrefersLessLoadedNodes(t *testing.T) {
 	})
 }
 
-func TestCatchUpStopsAtMaxFailures(t *testing.T) {
+func TestUpdatingReconnectedNodesStopsAtMaxFailures(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.setOffline("c d")
 		f.deploy(siteA, oneByOne)
 		f.fail("a")
@@ -234,7 +234,7 @@ func TestCatchUpStopsAtMaxFailures(t *testing.T) {
 
 func TestStartingAppWithNoDeploymentsDeploysToNewNodes(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.must(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"}))
 		f.join("b")
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "a"}))

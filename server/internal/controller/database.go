@@ -48,8 +48,8 @@ func (c *Controller) Redeploy(tx *store.Tx, appName, nodeID string) error {
 	return err
 }
 
-// HasReported reports whether the server's record of a node's apps is confirmed.
-// After a restore, it is false until the node sends a report.
+// HasReported reports whether the server can rely on its record of a node's apps. After
+// the server is restored from a backup, it is false until the node reports its apps.
 func HasReported(tx *store.Tx, nodeID string) (reported bool, err error) {
 	err = tx.QueryRow(`SELECT COUNT(*) = 0 FROM unreported_nodes WHERE node_id = $1`, nodeID).Scan(&reported)
 	if err != nil {
@@ -58,8 +58,9 @@ func HasReported(tx *store.Tx, nodeID string) (reported bool, err error) {
 	return reported, nil
 }
 
-// databaseDifferences lists the databases that block a drain or are waiting for a
-// new password. An empty node ID means all nodes.
+// databaseDifferences lists the databases that are not in their desired state: those
+// that block a node drain, have a name conflict or are waiting for a new password. If
+// nodeID is not empty, it lists only the databases that block the drain of that node.
 func databaseDifferences(tx *store.Tx, nodeID string) (items []api.Difference, err error) {
 	var filter store.Filter
 	filter.Require(`d.removed_at = 0 AND n.status = 'active'`)

@@ -36,15 +36,15 @@ const (
 // Selection is the outcome of scheduling a new revision.
 type Selection struct {
 	Nodes      []node.Row      // nodes that will get the revision, sorted by name
-	Selected   map[string]bool // by ID; includes ineligible nodes that keep the app
-	Restricted []string        // IDs of those Nodes that have data restricted to admins
+	Selected   map[string]bool // by node ID; includes ineligible nodes that keep the app
+	Restricted []string        // IDs of the nodes in Nodes where only admins may deploy over the app's data
 	Warnings   []string
 
 	target target
-	hosts  []host // corresponds to Nodes
+	hosts  []host // hosts[i] describes Nodes[i]
 }
 
-// Platforms returns the distinct platforms of the containers that Nodes run, sorted.
+// Platforms returns the distinct container platforms of s.Nodes, sorted.
 func (s Selection) Platforms() (platforms []string) {
 	for _, h := range s.hosts {
 		if p := scheduler.NormalizePlatform(h.Arch); p != "" && !slices.Contains(platforms, p) {
@@ -57,7 +57,7 @@ func (s Selection) Platforms() (platforms []string) {
 
 // Select chooses the nodes for a revision on behalf of the calling operator. It
 // returns [api.NoNodeMatches] or [api.NoEligibleNode] if there are none, or the
-// error of [command.Service.CheckNode] for a named node.
+// error from [command.Service.CheckNode] if p specifies a single node.
 func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) (s Selection, err error) {
 	operator := auth.OperatorFrom(tx.CallerContext())
 	s.target, err = newTarget(r, params{
@@ -201,7 +201,8 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 	return t.ID, c.takeFirstStep(tx, t.Rollout)
 }
 
-// takeFirstStep takes the first step of a rollout that was just created or resumed.
+// takeFirstStep advances a rollout that was just created or resumed within tx, instead
+// of waiting for the controller's loop.
 func (c *Controller) takeFirstStep(tx *store.Tx, r rollout.Rollout) error {
 	t, err := loadTarget(tx, r)
 	// A rollout starts a stopped app, unless it only changes environment variables or
@@ -230,7 +231,8 @@ func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []
 	if err != nil {
 		return nil, err
 	}
-	// Deploys from earlier rollouts and from convergence count toward max_parallel.
+	// Deploys started by earlier rollouts or by the convergence (reconciliation) loop
+	// count toward max_parallel.
 	updating := 0
 	if t.Placement.Node == "" && t.Policy.MaxParallel != "100%" {
 		if updating, err = deployment.CountUpdatingNodes(tx, r.Subject); err != nil {

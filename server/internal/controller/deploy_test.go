@@ -21,10 +21,11 @@ func execHook(statement string, args ...any) func(*store.Tx) error {
 	}
 }
 
-func TestDeployDoesNotReadTheFleetWhileWriting(t *testing.T) {
+func TestDeployDoesNotReadAllNodesInWriteTransaction(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
-		// During the write transaction, reading the second node fails.
+		f.deployAndSucceed(siteA)
+		// The hooks corrupt the labels of node b for the duration of the write
+		// transaction, so reading that node in the transaction would fail.
 		const setLabels = `UPDATE nodes SET labels = $1 WHERE name = 'b'`
 		ctx := store.WithBeginHook(f.ctx, execHook(setLabels, "invalid"))
 		ctx = store.WithPreCommitHook(ctx, execHook(setLabels, store.JSON(siteA.Labels)))
@@ -36,7 +37,7 @@ func TestDeployDoesNotReadTheFleetWhileWriting(t *testing.T) {
 
 func TestDeploySeesChangesMadeAfterItsPlan(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		ctx := store.WithBeginHook(f.ctx, execHook(`UPDATE apps SET placement = '{"node":"b"}'`))
 		f.must(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web"}))
 		f.completeCommands("b:2")

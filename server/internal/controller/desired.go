@@ -18,8 +18,8 @@ import (
 // params holds the details of the request that began a rollout. It is stored with
 // the rollout.
 type params struct {
-	// A named node is stored by ID, so that another machine does not get the app
-	// by taking over the name.
+	// If the placement names a node, it holds the node's ID instead of the name, so
+	// that another machine does not get the app by taking over the name.
 	Placement api.Placement `json:"placement"`
 	// Admin is true if the operator had the admin scope. Only an admin may reuse
 	// volumes from a deployment with host access (root-equivalent settings).
@@ -39,7 +39,7 @@ type target struct {
 	params
 	revision     revision.Revision
 	requirements api.Requirements
-	keepStopped  bool
+	keepStopped  bool // do not start services that an operator has stopped
 }
 
 func newTarget(r revision.Revision, p params) (target, error) {
@@ -64,8 +64,9 @@ func loadTarget(tx *store.Tx, r rollout.Rollout) (t target, err error) {
 	return t, err
 }
 
-// origin returns the origin of t's commands. Commands that are queued after the
-// rollout has ended, possibly months later, are not part of the request's trace.
+// origin returns the operator and trace to which t's commands are attributed. Commands
+// that are queued after the rollout has ended, possibly months later, are not part of
+// the request's trace.
 func (t target) origin() command.Origin {
 	if !t.Open() {
 		return command.Origin{Operator: t.Operator}
@@ -94,7 +95,7 @@ func (t target) userInitiated() bool { return !t.Restored && t.RollbackOf == 0 }
 // appRow is the part of an app's record that the controller acts on.
 type appRow struct {
 	id, name                string
-	obsoleteRolloutSeq      int64
+	obsoleteRolloutSeq      int64 // rollouts up to this sequence number are ignored; see [Suspend]
 	stopped                 bool
 	removing, removeVolumes bool
 	removalRestored         bool   // the removal was in progress in a restored backup

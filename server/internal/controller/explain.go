@@ -83,7 +83,7 @@ func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Diffe
 		for _, ch := range p.plan() {
 			add(api.Difference{
 				NodeID: ch.ID, Node: ch.Name, NodeApp: api.NodeApp{App: a.name, Action: ch.action, Reason: ch.reason},
-				DesiredRevision: ch.want, ActualRevision: cmp.Or(ch.orphanRevision, ch.revision),
+				DesiredRevision: ch.desiredRevision, ActualRevision: cmp.Or(ch.orphanRevision, ch.revision),
 			})
 		}
 	}
@@ -95,8 +95,8 @@ func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Diffe
 	return items, err
 }
 
-// dependsOnOtherNodes reports whether the plan for p's hosts needs the rest of
-// the fleet.
+// dependsOnOtherNodes reports whether planning for p's hosts requires the state of all
+// other nodes too, because the placement has a node count or a host is draining.
 func (p *planner) dependsOnOtherNodes() bool {
 	return slices.ContainsFunc(p.hosts, func(h host) bool {
 		return p.stable.Placement.Count > 0 || p.next.Placement.Count > 0 || h.Availability == api.Draining

@@ -17,8 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-// fixture is a server with nodes at site a. Its methods act on the app "web", and
-// take lists of node names as space-separated strings.
+// fixture is a server whose nodes have the label site=a. Its methods act on the app
+// "web", and take lists of node names as space-separated strings.
 type fixture struct {
 	*servertest.Fleet
 	t       *testing.T
@@ -134,8 +134,8 @@ func (f *fixture) deploy(p api.Placement, policy api.RolloutPolicy) api.DeployAp
 	return res
 }
 
-// install deploys the app and lets the rollout succeed on every node.
-func (f *fixture) install(p api.Placement) {
+// deployAndSucceed deploys the app and lets the rollout succeed on every node.
+func (f *fixture) deployAndSucceed(p api.Placement) {
 	f.t.Helper()
 	for _, d := range f.deploy(p, atOnce).Items {
 		f.succeed(d.Node)
@@ -201,7 +201,8 @@ func (f *fixture) ack(node string) api.CommandSecrets {
 	return f.agents[node].AckSecrets(f.t, f.commands(node)[0].id)
 }
 
-// succeed finishes a node's oldest command. Each revision has its own image.
+// succeed reports success for a node's oldest unfinished command. The result has a
+// different image ID for each revision.
 func (f *fixture) succeed(node string) {
 	c := f.commands(node)[0]
 	output, err := json.Marshal(api.DeployResult{

@@ -17,7 +17,7 @@ import (
 type fleet struct {
 	ids        []string // limits the snapshot to these nodes, if set
 	nodes      []scheduler.Node
-	unreported map[string]bool // nodes that have not reported since a restore
+	unreported map[string]bool // IDs of nodes that have not reported their apps since a server restore
 }
 
 // loadFleet loads the nodes with the given IDs, or all nodes if there are none.
@@ -55,9 +55,9 @@ func scanEach(tx *store.Tx, query string, args []any, nodeIDs []string, dest []a
 const outageWindow = 2 * time.Minute
 
 // markLost marks the nodes that have been offline long enough for their apps to
-// be rescheduled. If several nodes went offline together, and they are at least
-// as many as those still online, they are not marked, because the fault is
-// probably on the server's side.
+// be rescheduled. A group of two or more nodes that went offline together is not
+// marked if it is at least as large as the number of nodes still online, because the
+// fault is then probably on the server's side.
 func markLost(nodes []scheduler.Node, after time.Duration) {
 	var offlineSince []time.Time
 	for _, n := range nodes {
@@ -88,21 +88,21 @@ type observed struct {
 	// The newest deploy in progress, if any.
 	deployingID       string
 	deployingRevision int64
-	unacked           bool
+	unacked           bool // the agent has not yet acknowledged the deploy command
 
 	// An orphan is a deployment that the node reports but the server has no record
 	// of.
 	orphan         bool
 	orphanRevision int64
 	hasVolumes     bool
-	hostAccess     bool // the volumes or the orphan are restricted to admins
+	hostAccess     bool // the orphan or a volume involves host access, so only admins may deploy over it
 
 	commandPending     bool // a command for the app is unfinished
 	removeFailed       bool // a removal failed within the last minRetryDelay
-	failures           int  // failed deploys of the last completed revision
+	failures           int  // failed deploys of the stable revision (that of the last completed rollout)
 	failedAt           time.Time
 	failureSkipped     bool // an operator resumed the rollout with --skip-failed
-	adoptedAfterStable bool // an orphan was adopted after the last completed revision was created
+	adoptedAfterStable bool // an orphan was adopted after the stable revision was created
 
 	oldestVolumeID string
 }
@@ -217,8 +217,8 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 type host struct {
 	scheduler.Node
 	observed
-	unreported   bool
-	rolloutState api.RolloutNodeState // in the app's unfinished rollout, if any
+	unreported   bool                 // the node has not reported its apps since a server restore
+	rolloutState api.RolloutNodeState // the node's state in the app's unfinished rollout, if any
 }
 
 func (h host) row() node.Row {
@@ -242,7 +242,8 @@ func matchesPlacement(n *scheduler.Node, p api.Placement) bool {
 	return p.Node == n.ID || p.Node == "" && !p.IsEmpty() && node.Row{Labels: n.Labels}.HasLabels(p.Labels)
 }
 
-// addLoad fills in each host's app count, reserved resources and system ports.
+// addLoad fills in each host's app count, reserved resources and system ports
+// (those that ingress and the mesh listen on).
 func addLoad(tx *store.Tx, hosts []host) error {
 	type reservation struct {
 		cpuCores float64

@@ -50,12 +50,12 @@ func (t target) schedule(hosts []host) []scheduler.Decision {
 // change is the plan for one app on one node.
 type change struct {
 	*host
-	action       api.PlacementAction // empty if the node neither has nor gets the app
-	reason       string
-	selected     bool
-	want         int64   // desired revision, if any
-	ready        bool    // convergence may carry out the action now
-	replacements []*host // other hosts that must be healthy before the app is removed
+	action          api.PlacementAction // empty if the node neither has nor gets the app
+	reason          string
+	selected        bool
+	desiredRevision int64   // 0 if there is none
+	ready           bool    // the controller may carry out the action now
+	replacements    []*host // other hosts that must be healthy before the app is removed
 }
 
 // notReady returns c with its action postponed for the given reason.
@@ -75,6 +75,9 @@ func (c change) deploys() bool {
 }
 
 // planner compares an app's desired state with its hosts. It does no I/O.
+//
+// In this file, "stable" refers to the app's last completed rollout, and "next" to a
+// later rollout that has not completed.
 type planner struct {
 	desired
 	hosts                          []host
@@ -118,7 +121,7 @@ func (p *planner) plan() []change {
 func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 	c := change{host: h, reason: stable.Reason, selected: stable.Selected}
 	if stable.Selected {
-		c.want = p.stable.Version
+		c.desiredRevision = p.stable.Version
 	} else if p.stable.ID == "" {
 		c.reason = next.Reason
 	}
@@ -159,12 +162,12 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 // deferToRollout returns a report-only change for a host that only the latest
 // rollout may update.
 func (p *planner) deferToRollout(c change, next scheduler.Decision) change {
-	c.selected, c.want = true, p.next.Version
-	reason := fmt.Sprintf("%s; the rollout of revision %d is %s", next.Reason, c.want, p.next.State)
+	c.selected, c.desiredRevision = true, p.next.Version
+	reason := fmt.Sprintf("%s; the rollout of revision %d is %s", next.Reason, c.desiredRevision, p.next.State)
 	switch {
 	case next.Blocked:
 		return c.reportOnly(api.PlacementBlocked, next.Reason)
-	case c.revision == c.want || !p.next.Open():
+	case c.revision == c.desiredRevision || !p.next.Open():
 		return c.reportOnly(api.PlacementKeep, reason)
 	case c.deploymentID == "":
 		return c.reportOnly(api.PlacementAdd, reason)
@@ -216,12 +219,13 @@ func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	case c.state == api.DeploymentUnknown:
 		return c.notReady("waiting for the node to report the app's state")
 	case c.failures > 0 && p.now.Before(retryAt):
-		return c.notReady(fmt.Sprintf("revision %d failed; retrying at %s", c.want, retryAt.UTC().Format(time.RFC3339)))
+		return c.notReady(fmt.Sprintf("revision %d failed; retrying at %s",
+			c.desiredRevision, retryAt.UTC().Format(time.RFC3339)))
 	case c.failures == 0 && p.behind(c.host) && len(p.failed) >= max(p.stable.Policy.MaxFailures, 1):
 		// This limit does not apply to nodes without the app, because a failure there breaks
 		// nothing, and the deploy may be an urgent failover.
 		return c.notReady(fmt.Sprintf("waiting for revision %d to succeed on %s (max_failures is %d)",
-			c.want, p.failed[0].Name, p.stable.Policy.MaxFailures))
+			c.desiredRevision, p.failed[0].Name, p.stable.Policy.MaxFailures))
 	}
 	c.ready = true
 	return c
@@ -284,7 +288,8 @@ func (p *planner) checkPreconditions(c change) change {
 	return c
 }
 
-// initialMember returns the state of a host whose update in t's rollout has not begun.
+// initialMember returns the state that a host has in t's rollout before the host's
+// update has begun.
 func (t target) initialMember(h host, d scheduler.Decision, replaceOrphan bool) rollout.Member {
 	m := rollout.Member{NodeID: h.ID, State: api.RolloutNodeSkipped}
 	switch {

@@ -26,11 +26,11 @@ func TestPlan(t *testing.T) {
 	failed := func(times int, ago time.Duration) edit {
 		return func(_ *desired, h *host) { h.failures, h.failedAt = times, now.Add(-ago) }
 	}
-	// Revision 2 has been rolled out to site a.
+	// Each case plans for one node, after revision 2 has been rolled out to site a.
 	for _, tt := range []struct {
 		name     string
-		labels   api.Labels
-		revision int64
+		labels   api.Labels // the node's labels
+		revision int64      // revision on the node, or 0 if the node does not have the app
 		edit     edit
 		want     string // the action, followed by "now" if it is ready to execute
 	}{
@@ -86,7 +86,7 @@ func TestMarkLost(t *testing.T) {
 	for _, tt := range []struct {
 		name           string
 		offlineMinutes []time.Duration // by node; 0 means online
-		want           bool            // for the first node
+		want           bool            // whether the first node is marked as lost
 	}{
 		{"not offline long enough", []time.Duration{4, 0}, false},
 		{"one of two", []time.Duration{5, 0}, true},

@@ -11,9 +11,9 @@ func (f *fixture) setRegistryReachable(node string, reachable bool) {
 	f.agents[node].Heartbeat(f.t, api.HeartbeatRequest{Health: health})
 }
 
-func TestDegradedNodeKeepsAppAndCatchesUp(t *testing.T) {
+func TestNodeWithUnreachableRegistryKeepsAppAndUpdatesLater(t *testing.T) {
 	eachDB(t, "n1 n2", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.join("n3")
 		f.setRegistryReachable("n2", false)
 		f.setRegistryReachable("n3", false)
@@ -29,9 +29,9 @@ func TestDegradedNodeKeepsAppAndCatchesUp(t *testing.T) {
 	})
 }
 
-func TestNodeDegradesDuringRollout(t *testing.T) {
+func TestNodeThatLosesRegistryDuringRolloutUpdatesLater(t *testing.T) {
 	eachDB(t, "n1 n2", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		canary := f.deploy(siteA, oneByOne).Items[0].Node
 		other := map[string]string{"n1": "n2", "n2": "n1"}[canary]
 		f.setRegistryReachable(other, false)

@@ -13,7 +13,7 @@ import (
 
 func TestControllerWaitsForResumeAndNodeReportsAfterRestore(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.setNode("b", "labels", "{}")
 		f.join("d")
 		f.restore()
@@ -64,7 +64,7 @@ func TestReportTimeoutStartsAgainAfterAnOutage(t *testing.T) {
 
 func TestRestoredRolloutContinuesAfterResume(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.deploy(siteA, oneByOne)
 		f.succeed("a")
 		f.restore()
@@ -80,7 +80,7 @@ func TestRestoredRolloutContinuesAfterResume(t *testing.T) {
 
 func TestDeployAfterRestoreRunsButDoesNotRollBack(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.restore()
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
 		f.completeCommands("a:2")
@@ -94,9 +94,9 @@ func TestDeployAfterRestoreRunsButDoesNotRollBack(t *testing.T) {
 	})
 }
 
-func TestAdoptedRevisionIsLeftAlone(t *testing.T) {
+func TestControllerSendsNoCommandsForAdoptedOrphan(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(api.Placement{Node: "a"})
+		f.deployAndSucceed(api.Placement{Node: "a"})
 		moved := f.deploy(api.Placement{Node: "b"}, atOnce).Items[0]
 		recovery := f.ack("b").RecoveryData
 		f.succeed("b")

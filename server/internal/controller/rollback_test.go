@@ -17,7 +17,7 @@ func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {
 	for name, tt := range map[string]struct {
 		first  api.Placement
 		cancel bool
-		want   string // for node b
+		want   string // the command that the rollback sends to node b, if any
 	}{
 		"canceled":                       {siteA, true, ""},
 		"canceled outside the placement": {api.Placement{Node: "a"}, true, ""},
@@ -25,7 +25,7 @@ func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachDB(t, "a b c", func(f *fixture) {
-				f.install(tt.first)
+				f.deployAndSucceed(tt.first)
 				f.deploy(siteA, oneByOne)
 				f.completeCommands("a:2")
 				f.completeCommands("b:2")
@@ -47,7 +47,7 @@ func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {
 
 func TestOfflineNodeCatchesUpWithEarlierRollback(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.deploy(siteA, withRollback)
 		f.completeCommands("a:2")
 		f.wantCommands("b:2")
@@ -62,14 +62,16 @@ func TestOfflineNodeCatchesUpWithEarlierRollback(t *testing.T) {
 	})
 }
 
-func TestRollbackKeepsAdoptedCopy(t *testing.T) {
+// A rollback does not remove a deployment that was adopted as an orphan on a node
+// outside the placement.
+func TestRollbackKeepsAdoptedDeployment(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		onB := api.Placement{Node: "b"}
 		lost := f.deploy(api.Placement{Node: "a"}, atOnce).Items[0]
 		recovery := f.ack("a").RecoveryData
 		f.succeed("a")
 		f.Exec(f.t, `DELETE FROM deployments`)
-		f.install(onB)
+		f.deployAndSucceed(onB)
 		f.report("a", api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
 			DeploymentReport: api.DeploymentReport{DeploymentID: lost.ID, State: api.DeploymentRunning},
 			App:              "web", RecoveryData: recovery,
@@ -82,7 +84,7 @@ func TestRollbackKeepsAdoptedCopy(t *testing.T) {
 		f.wantRollout(api.RolloutCompleted, "Revision:2")
 		f.wantCommands("")
 
-		// The copy also stays if the failed rollout has updated it.
+		// The adopted deployment also stays if the failed rollout has updated it.
 		f.deploy(siteA, withRollback)
 		f.completeCommands("a:4")
 		f.wantCommands("b:4")
@@ -90,14 +92,14 @@ func TestRollbackKeepsAdoptedCopy(t *testing.T) {
 		f.wantRollout(api.RolloutCompleted, "Revision:2")
 		f.wantCommands("")
 
-		f.install(onB)
+		f.deployAndSucceed(onB)
 		f.wantCommands("a:remove")
 	})
 }
 
 func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.deploy(siteA, withRollback)
 		f.completeCommands("a:2")
 		f.completeCommands("b:2")
@@ -124,7 +126,7 @@ func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
 func TestStatusOmitsDrainedCanary(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		two := api.Placement{Count: 2}
-		f.install(two)
+		f.deployAndSucceed(two)
 		canary := f.deploy(two, withRollback).Items[0].Node
 		f.fail(canary)
 		f.wantRollout(api.RolloutCompleted, "Revision:1")
@@ -141,7 +143,7 @@ func TestStatusOmitsDrainedCanary(t *testing.T) {
 
 func TestStatusOmitsFailedNodeThatIsNoLongerSelected(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		for _, req := range []api.UpdateNodeRequest{
 			{Node: "b", Availability: api.Draining},
 			{Node: "c", UnsetLabels: []string{"site"}},
@@ -158,7 +160,7 @@ func TestStatusOmitsFailedNodeThatIsNoLongerSelected(t *testing.T) {
 
 func TestRollbackOfUnhealthyRevisionSetsFallback(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.deploy(siteA, withRollback)
 		f.completeCommands("a:2")
 		f.reportState("a", api.DeploymentDegraded)

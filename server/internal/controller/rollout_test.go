@@ -83,7 +83,7 @@ func TestRolloutContinuesTheRequestTrace(t *testing.T) {
 
 func TestFailurePausesUntilResumed(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.deploy(siteA, oneByOne)
 		f.fail("a")
 		f.wantRollout(api.RolloutPaused, "{Cause:no such image Count:1 Nodes:[a]}")
@@ -110,7 +110,7 @@ func TestFailurePausesUntilResumed(t *testing.T) {
 
 func TestDegradedNodeRollsBackUpdatedNodes(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		bad := f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
 		f.completeCommands("a:2")
 		f.completeCommands("b:2")
@@ -132,13 +132,13 @@ func TestDegradedNodeRollsBackUpdatedNodes(t *testing.T) {
 	})
 }
 
-func TestRollbackPausesWithoutTargetOrOnFailure(t *testing.T) {
+func TestRolloutPausesIfRollbackIsImpossibleOrFails(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		policy := oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback})
 		f.deploy(siteA, policy)
 		f.fail("a")
 		f.wantRollout(api.RolloutPaused, "nothing to roll back to")
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.deploy(siteA, policy)
 		f.completeCommands("a:3")
 		f.wantCommands("b:3")
@@ -151,7 +151,7 @@ func TestRollbackPausesWithoutTargetOrOnFailure(t *testing.T) {
 	})
 }
 
-func TestOfflineNodesNeitherFailNorPass(t *testing.T) {
+func TestOfflineNodesCountAsNeitherFailedNorSucceeded(t *testing.T) {
 	eachDB(t, "a b c d", func(f *fixture) {
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{MaxParallel: "2"}))
 		f.setOffline("a")
@@ -195,7 +195,7 @@ func TestNodesGoingOfflineAfterAckPauseRollout(t *testing.T) {
 	})
 }
 
-func TestNamedNodeIsQueuedOfflineAndNotRetried(t *testing.T) {
+func TestDeployToNamedOfflineNodeIsQueuedButNotRetriedAfterExpiry(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
 		f.setOffline("a")
 		f.deploy(api.Placement{Node: "a"}, oneByOne)
@@ -212,7 +212,7 @@ func TestNamedNodeIsQueuedOfflineAndNotRetried(t *testing.T) {
 	})
 }
 
-func TestSupersedingRespectsMaxParallel(t *testing.T) {
+func TestUpdatesOfSupersededRolloutCountTowardMaxParallel(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
 		f.completeCommands("a:1")
@@ -229,7 +229,7 @@ func TestSupersedingRespectsMaxParallel(t *testing.T) {
 
 func TestCanceledRolloutsAreNotRollbackTargets(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		for range api.RetainedRevisions + 1 {
 			f.deploy(siteA, oneByOne)
 			f.succeed("a")
@@ -329,7 +329,7 @@ func TestRunReactsToChangesAndIdlesWithoutWrites(t *testing.T) {
 
 func TestOfflineNodesDoNotSkipTheHealthWait(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
-		f.install(siteA)
+		f.deployAndSucceed(siteA)
 		f.setOffline("b")
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{MinHealthyS: new(10)}))
 		f.completeCommands("a:2")

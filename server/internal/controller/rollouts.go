@@ -248,8 +248,9 @@ func (c *Controller) CancelRollout(ctx context.Context, req api.ChangeRolloutReq
 	})
 }
 
-// Cancel implements [rolloutDriver]. If there are many unacked commands,
-// convergence cancels the rest.
+// Cancel implements [rolloutDriver]. It cancels the unacknowledged deploys of at
+// most [rollout.NodesPerStep] nodes. The controller's convergence loop cancels any
+// others later.
 func (c driver) Cancel(tx *store.Tx, r rollout.Rollout) error {
 	updating, err := r.Nodes(tx, api.RolloutNodeUpdating, api.PageRequest{Limit: rollout.NodesPerStep})
 	for i := 0; i < len(updating) && err == nil; i++ {
@@ -263,7 +264,8 @@ func (c driver) Cancel(tx *store.Tx, r rollout.Rollout) error {
 func AnnotateStatus(tx *store.Tx, a *api.App, drift string) error {
 	r, err := rollout.Latest(tx, a.ID)
 	if r.RollbackOf > 0 && r.RollbackOf == a.Revision && r.State == api.RolloutCompleted {
-		// A revision that became unhealthy after it started leaves no failed deployment.
+		// The latest revision was rolled back. If it became unhealthy only after it
+		// started, no deployment failed, so FallbackRevision may not be set yet.
 		a.Status.FallbackRevision = cmp.Or(a.Status.FallbackRevision, r.Version)
 	}
 	switch s := &a.Status; {

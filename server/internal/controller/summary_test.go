@@ -35,9 +35,13 @@ func TestSummariesMatchRecomputationInLongRuns(t *testing.T) {
 	}
 }
 
-// compareSummaries makes random changes through the services. After most of them,
-// it compares the incrementally updated summaries with those of a write
-// transaction, which computes them from scratch.
+// compareSummaries makes random changes through the server's services. After most of
+// the changes, it reads the node counts and app summaries twice and compares them. A
+// read transaction gets incrementally updated values, whereas a write transaction
+// computes them from scratch.
+//
+// Node names end in a dot so that none is a substring of another, which would confuse
+// [fixture.setOffline].
 func compareSummaries(t *testing.T, url string, seed uint64, steps int) {
 	f := newFixture(t, servertest.New(t, url), "n1. n2. n3.")
 	storetest.RunBus(t, f.Store)
@@ -50,7 +54,8 @@ func compareSummaries(t *testing.T, url string, seed uint64, steps int) {
 		var got, want fleetSummaries
 		f.check(f.Store.View(f.ctx, func(tx *store.Tx) error { return got.read(f, tx) }))
 		f.check(f.Store.Update(f.ctx, func(tx *store.Tx) error { return want.read(f, tx) }))
-		// Only a filtered list uses the node index.
+		// Every name contains "n", so both searches match all nodes. Only the filtered
+		// list comes from the in-memory node index.
 		got.list, want.list = f.listNodes("n"), f.listNodes("")
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("step %d (%s):\n got %+v\nwant %+v", step, change, got, want)
@@ -80,7 +85,7 @@ func (f *fixture) listNodes(search string) (ids []string) {
 	for _, n := range page.Items {
 		ids = append(ids, n.ID)
 	}
-	slices.Sort(ids) // collations differ
+	slices.Sort(ids) // the database's collation may order names differently from Go
 	return ids
 }
 

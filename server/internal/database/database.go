@@ -1,6 +1,6 @@
 // Package database implements the lifecycle of managed PostgreSQL databases:
-// placement, the endpoints that change them, and the reports and logs from their
-// nodes. Backups and restores are in package catalog.
+// choosing a node for them, the API endpoints that change them, and the status
+// reports and logs from their nodes. Backups and restores are in package catalog.
 //
 // A database has at most one unfinished provision, stop, remove or purge command.
 // Its record changes when that command finishes; see [Observer].
@@ -187,6 +187,7 @@ func newEvent(r dbrecord.Record, kind, detail string) api.Event {
 // NodeRemoved records that the databases of a node that left or was revoked are
 // lost. Their records and off-node backups remain until an operator removes them.
 func NodeRemoved(tx *store.Tx, nodeID string) error {
+	// The column duplicate_node is [dbrecord.Record.NameConflictNode].
 	_, err := tx.Exec(`
 		UPDATE databases SET duplicate_node = '' WHERE duplicate_node = (SELECT name FROM nodes WHERE id = $1)`, nodeID)
 	if err != nil {

@@ -25,12 +25,13 @@ type fixture struct {
 	t             *testing.T
 	ctx           context.Context // authenticated as an admin
 	id            string          // database ID
-	provisionedBy string
+	provisionedBy string          // ID of the last db.provision command
 	password      string
 }
 
 var orders = api.DatabaseActionRequest{Database: "orders"}
 
+// eachDB runs test with a new fixture on each of the server's database backends.
 func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Agent: fleet.JoinDatabaseNode(t, "db-1"), t: t, ctx: servertest.Admin(t)}
@@ -201,8 +202,9 @@ func (f *fixture) restoreServer() {
 	f.advanceClock(time.Minute)
 }
 
-// newID returns the ID of a database that the server created but has no record of.
-func (f *fixture) newID(name string) (id string) {
+// unrecordedID returns a database ID that the server accepts as one that it issued but
+// has no record of, as after the server is restored from an earlier backup.
+func (f *fixture) unrecordedID(name string) (id string) {
 	f.check(f.Store.View(f.ctx, func(tx *store.Tx) (err error) {
 		id, err = dbrecord.NewID(tx, f.Config.Vault, name)
 		return err

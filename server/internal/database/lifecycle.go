@@ -21,9 +21,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// startOperation runs a request as an operation. fn may modify the record and the
-// operation, and may queue one command. If it queues none, the operation succeeds
-// immediately.
+// startOperation calls fn and creates an [api.Operation] that tracks the change. fn may
+// modify the database's record and the operation, and may queue one command. If it
+// queues none, the operation succeeds immediately.
 func (s *Service) startOperation(
 	ctx context.Context, req api.DatabaseActionRequest, kind api.OperationKind,
 	fn func(*store.Tx, *dbrecord.Record, *api.Operation) error,
@@ -259,7 +259,8 @@ func beginFinalBackup(tx *store.Tx, r dbrecord.Record) (id string, err error) {
 	return backuprecord.Begin(tx, r.Subject(), api.BackupFinal)
 }
 
-// markRemoved frees the database's name and starts the delay before its purge.
+// markRemoved frees the database's name for reuse and records the removal time, from
+// which [dbrecord.Record.PurgeTime] is calculated.
 func markRemoved(tx *store.Tx, r *dbrecord.Record) error {
 	if r.RemovedAt != 0 {
 		return nil

@@ -37,7 +37,7 @@ func TestCreate(t *testing.T) {
 	})
 }
 
-func TestCreateNamesMissingRequirements(t *testing.T) {
+func TestCreateErrorExplainsWhyNodesAreIneligible(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.JoinDatabaseNode(t, "stale")
 		f.advanceClock(time.Hour)
@@ -63,7 +63,7 @@ func TestCreateNamesMissingRequirements(t *testing.T) {
 	})
 }
 
-func TestOnlyDatabaseThatNeverRanIsFailed(t *testing.T) {
+func TestFailedStartMarksDatabaseFailedOnlyIfItNeverRan(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		op := try(f.QueueDatabase(t, api.CreateDatabaseRequest{Name: "users"})).must(t)
 		f.Run(t, op.CommandID, failed)
@@ -131,7 +131,7 @@ func (f *fixture) removeWithBackup() {
 	equal(f.t, "operation state", op.State, api.OperationSucceeded)
 }
 
-func (f *fixture) backups() int {
+func (f *fixture) countBackups() int {
 	return f.Count(f.t, `FROM backups WHERE state = 'succeeded' AND deleted_at = 0`)
 }
 
@@ -154,7 +154,7 @@ func TestRemoveAndPurge(t *testing.T) {
 
 		f.advanceClock(api.DatabasePurgeDelay - time.Second)
 		f.reconcile()
-		equal(t, "backups before the purge", f.backups(), 1)
+		equal(t, "backups before the purge", f.countBackups(), 1)
 		f.advanceClock(time.Second)
 		f.Run(t, f.reconcile("db.purge")[0].ID, failed)
 		f.reconcile()
@@ -162,7 +162,7 @@ func TestRemoveAndPurge(t *testing.T) {
 		purge := f.reconcile("db.purge")[0]
 		contains(t, "payload", purge.Payload, f.id)
 		f.Run(t, purge.ID, succeeded)
-		equal(t, "backups", f.backups(), 0)
+		equal(t, "backups", f.countBackups(), 0)
 		try(f.Databases.Get(f.ctx, api.DatabaseRequest{Database: f.id})).wantError(t, api.NotFound, "")
 		equal(t, "database with the name", f.get().ID, successor.ID)
 		equal(t, "events", f.EventKinds(t, f.id), []string{"database_removed", "database_purged"})
@@ -176,15 +176,15 @@ func TestPurgeWaitsForFleetResume(t *testing.T) {
 		f.advanceClock(api.DatabasePurgeDelay)
 		f.revoke()
 		f.reconcile()
-		equal(t, "backups during the pause", f.backups(), 1)
+		equal(t, "backups during the pause", f.countBackups(), 1)
 		f.resumeFleet()
 		f.reconcile()
-		equal(t, "backups", f.backups(), 0)
+		equal(t, "backups", f.countBackups(), 0)
 		equal(t, "databases", f.Count(t, `FROM databases`), 0)
 	})
 }
 
-func TestNodeWithDatabase(t *testing.T) {
+func TestDatabaseBlocksNodeRemovalUnlessForced(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		drain := f.UpdateNode(t, api.UpdateNodeRequest{Node: "db-1", Availability: api.Draining})
 		contains(t, "drain", drain.Apps, `"database":"orders","action":"blocked"`)
@@ -212,7 +212,7 @@ func TestNodeWithDatabase(t *testing.T) {
 	})
 }
 
-func TestListPagesThroughReusedNames(t *testing.T) {
+func TestListPaginatesDatabasesWithSameName(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.finish(f.remove(true), succeeded)
 		want := []string{f.id, f.CreateDatabase(t, "orders").ID, f.CreateDatabase(t, "users").ID}
@@ -237,7 +237,8 @@ func TestUpdateSendsLimitsToCrashedDatabase(t *testing.T) {
 	})
 }
 
-// The server's backup was taken while the database was being created.
+// A server that is restored from a backup taken during the creation of a database does
+// not know that the database has run. Removing it must still request a final backup.
 func TestRestoredServerTakesFinalBackup(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.Exec(t, `UPDATE databases SET awaiting_restore = TRUE, has_run = FALSE, running = FALSE`)
@@ -267,7 +268,7 @@ func TestRevokingNodeClearsNameConflict(t *testing.T) {
 		other := f.JoinDatabaseNode(t, "db-2")
 		f.restoreServer()
 		status := api.DatabaseStatus{
-			DatabaseID: f.newID("orders"), State: api.DatabaseRunning, Spec: new(f.get().DatabaseSpec),
+			DatabaseID: f.unrecordedID("orders"), State: api.DatabaseRunning, Spec: new(f.get().DatabaseSpec),
 		}
 		f.check(other.ReportDatabases(t, api.DatabaseReport{Databases: []api.DatabaseStatus{status}}))
 		contains(t, "warnings", f.get().Warnings, "remove this one")

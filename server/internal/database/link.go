@@ -49,8 +49,8 @@ func appNames(links []link) (names []string) {
 // hasOldPassword reports whether the deployment predates the current password.
 func (l link) hasOldPassword(r dbrecord.Record) bool { return l.deploymentID < r.PasswordCutoffID }
 
-// rotationBlocker returns why the app cannot be given a new password, or "". This
-// happens only after a server restore.
+// rotationBlocker returns why the app cannot be given a new password, or "" if it
+// can. An app can be blocked only after a server restore.
 func (l link) rotationBlocker(r dbrecord.Record) string {
 	switch {
 	case l.revisionID == "":

@@ -83,6 +83,8 @@ func TestAllowedAppsCannotBeBypassed(t *testing.T) {
 	})
 }
 
+// The server checks an app's access to its database again when the agent acknowledges
+// the deploy command, and cancels the command if the app has lost access.
 func TestCredentialsAreCheckedAtAck(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		other := f.JoinDatabaseNode(t, "db-2")

@@ -24,7 +24,7 @@ func (*Observer) Kinds() []api.AnyKind {
 	return []api.AnyKind{api.DBProvision, api.DBStop, api.DBRemove, api.DBPurge}
 }
 
-// payload is the union of the payloads of the observed kinds.
+// payload has the payload fields of all the command kinds in [Observer.Kinds].
 type payload struct {
 	api.DBRemovePayload
 	api.DatabaseSpec
@@ -53,8 +53,9 @@ func (o *Observer) CommandSecrets(tx *store.Tx, c command.Command) (*api.Command
 	}
 	credential, err := r.Credential(tx, o.cfg.Vault)
 	secrets := &api.CommandSecrets{Databases: []api.DatabaseCredential{credential}}
-	// The image of an adopted database comes from its node, which must not be able to
-	// choose the registry whose credentials it receives.
+	// Send registry credentials only for the image that the server is configured with.
+	// If the database's record was recreated from a node's report (adopted), the node
+	// chose r.Image, and must not be able to choose whose credentials it receives.
 	if err == nil && r.Image == o.cfg.image(r.Version) {
 		secrets.Registries, err = o.cfg.Images.Credentials(tx, api.AppSpec{
 			Services: map[string]api.Service{r.Name: {Image: r.Image}},

@@ -32,8 +32,9 @@ func (s *Service) Run(ctx context.Context, interval time.Duration) {
 }
 
 // Reconcile takes the next automatic step for each database that needs one. It
-// applies passwords that nodes lack, redeploys the apps that have an old password,
-// and purges databases that were removed [api.DatabasePurgeDelay] ago.
+// sends the current password to nodes that may not have applied it, redeploys the apps
+// that have an old password, and purges databases that were removed
+// [api.DatabasePurgeDelay] ago.
 func (s *Service) Reconcile(ctx context.Context) error {
 	var due []dbrecord.Record
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
@@ -149,8 +150,8 @@ func (s *Service) redeployApps(tx *store.Tx, r dbrecord.Record) error {
 	return s.finishRotation(tx, r, failures)
 }
 
-// redeployApp returns why the app cannot get the password, or "" if its redeploy
-// is pending or in progress.
+// redeployApp requests a redeploy that gives a linked app the new password. It returns
+// why the app cannot get the password, or "" if the redeploy is pending or in progress.
 func (s *Service) redeployApp(tx *store.Tx, r dbrecord.Record, l link) (failure string, err error) {
 	if failure = l.rotationBlocker(r); failure != "" {
 		return failure, nil
@@ -207,8 +208,8 @@ func (s *Service) beginPurge(tx *store.Tx, r dbrecord.Record) error {
 }
 
 // hasFailedRecovery reports whether another database was created from a backup of
-// the given database and never received the data. It includes removed databases,
-// because removing one is the first step of trying again.
+// the given database and never received the data. The other database counts even if it
+// has been removed, because an operator removes it before retrying the recovery.
 func hasFailedRecovery(tx *store.Tx, id string) (failed bool, err error) {
 	err = tx.QueryRow(`
 		SELECT EXISTS (

@@ -91,8 +91,9 @@ func (s *Service) withoutForgedSubjects(tx *store.Tx, backups []api.LocalBackup)
 	return valid, nil
 }
 
-// isGenuine reports whether a subject is a volume, a database that has a record, or a
-// database whose record was lost. [backuprecord.Reconcile] checks the node.
+// isGenuine reports whether the subject of a reported backup is a volume, a database
+// that has a record, or a database whose record was lost in a server restore. It does
+// not check which node owns the database; [backuprecord.Reconcile] does that.
 func (s *Service) isGenuine(tx *store.Tx, subject api.Subject) (bool, error) {
 	if subject.Type == api.SubjectVolume {
 		return true, nil
@@ -103,10 +104,11 @@ func (s *Service) isGenuine(tx *store.Tx, subject api.Subject) (bool, error) {
 	return s.lostInRestore(tx, subject.DatabaseID, subject.Database)
 }
 
-// lostInRestore reports whether the ID of a database that has no record proves that the
-// server created it, and that a restore may have lost the record. Any other database
-// with an authentic ID was removed, and its former node must not be able to recreate
-// its record.
+// lostInRestore reports whether a server restore may explain why a database has no
+// record. The MAC in the ID must prove that the server created the database, and the
+// ID must date from between a server backup and its restore. A valid ID from any other
+// time belongs to a removed database, whose former node must not be able to recreate
+// the record.
 func (s *Service) lostInRestore(tx *store.Tx, id, name string) (bool, error) {
 	if ok, err := dbrecord.IsAuthentic(tx, s.cfg.Vault, id, name); err != nil || !ok {
 		return false, err
@@ -127,8 +129,8 @@ func errNotOwner(id string) error {
 	return api.Errorf(api.NotOwner, "database %s belongs to another node", id)
 }
 
-// reorderWindow is how long after a command's result a report that was taken
-// before that result may still arrive.
+// reorderWindow is how long an outdated report may still arrive after a command's
+// result. During that time, a report that contradicts the record is ignored.
 const reorderWindow = 10 * time.Second
 
 func (s *Service) applyStatus(tx *store.Tx, r dbrecord.Record, status api.DatabaseStatus) error {
@@ -183,8 +185,9 @@ func transitionEvent(before, after dbrecord.Record) (kind string) {
 	return ""
 }
 
-// resolveDivergence handles a database whose last db.provision command is not
-// the recorded one, which means that its password is unknown.
+// resolveDivergence handles a database for which the node and the server disagree
+// about the last db.provision command that was applied. The server then does not know
+// which password the database has.
 func (s *Service) resolveDivergence(tx *store.Tx, r *dbrecord.Record, status api.DatabaseStatus) error {
 	s.cfg.wake(tx)
 	r.ProvisionedBy, r.PasswordStale = status.ProvisionedBy, true

@@ -73,8 +73,9 @@ func TestReportOfAnotherNodesDatabaseIsRejected(t *testing.T) {
 	})
 }
 
-// log reports the lines with numbers from first to last.
-func (f *fixture) log(first, last int, suffix string) {
+// reportLogLines reports one log line for each number from first to last. Each line is
+// its number followed by suffix.
+func (f *fixture) reportLogLines(first, last int, suffix string) {
 	f.t.Helper()
 	log := api.DatabaseLog{DatabaseID: f.id}
 	for i := first; i <= last; i++ {
@@ -95,8 +96,8 @@ func (f *fixture) logs(tail int, after int64) (lines []string, cursor int64) {
 
 func TestLogs(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.log(1, 3, "\x00")
-		f.log(2, 4, "\x00")
+		f.reportLogLines(1, 3, "\x00")
+		f.reportLogLines(2, 4, "\x00")
 		lines, _ := f.logs(0, 0)
 		equal(t, "lines after overlapping reports", lines, []string{"1", "2", "3", "4"})
 		lines, cursor := f.logs(2, 0)
@@ -109,7 +110,7 @@ func TestLogs(t *testing.T) {
 		f.check(f.Databases.PruneLogs(f.ctx))
 		equal(t, "lines after the retention", f.Count(t, `FROM database_logs`), 0)
 
-		f.log(5, 7, "")
+		f.reportLogLines(5, 7, "")
 		lines, _ = f.logs(2, cursor)
 		equal(t, "lines after the cursor", lines, []string{"5", "6"})
 	})
@@ -144,7 +145,7 @@ func TestLogLimits(t *testing.T) {
 			WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 4999)
 			INSERT INTO database_logs (database_id, seq, at_ns, received_at, line) SELECT $1, i, i, i, $2 FROM n`,
 			f.id, strings.Repeat("x", 300))
-		f.log(1, 3, "")
+		f.reportLogLines(1, 3, "")
 		equal(t, "stored lines", f.Count(t, `FROM database_logs`), 5000)
 		equal(t, "oldest lines", f.Count(t, `FROM database_logs WHERE seq <= 2`), 0)
 		lines, _ := f.logs(5000, 0)
@@ -168,7 +169,7 @@ func (f *fixture) reportApps(r api.Report) {
 	try(f.Apps.Report(f.Context(f.ctx), r)).must(f.t)
 }
 
-func running(deploymentID string) api.DeploymentReport {
+func runningDeployment(deploymentID string) api.DeploymentReport {
 	return api.DeploymentReport{
 		DeploymentID: deploymentID, State: api.DeploymentRunning,
 		Instances: []api.Instance{{Service: "shop", Replica: 1, State: api.InstanceRunning}},
@@ -178,7 +179,7 @@ func running(deploymentID string) api.DeploymentReport {
 func TestRestoredServerAdoptsDatabases(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		found := []api.DatabaseStatus{
-			unknownDatabase(f.newID("users"), "users"), unknownDatabase(f.newID("orders"), "orders"),
+			unknownDatabase(f.unrecordedID("users"), "users"), unknownDatabase(f.unrecordedID("orders"), "orders"),
 		}
 		f.report(found...)
 		equal(t, "databases on a server that was never restored", f.Count(t, `FROM databases`), 1)
@@ -214,7 +215,7 @@ func TestNodeCannotInventDatabases(t *testing.T) {
 				}},
 			}))
 		}
-		own := f.newID("own")
+		own := f.unrecordedID("own")
 		for _, id := range []string{"db_1", own} {
 			report(id, "users")
 			report(id, "orders")
@@ -228,10 +229,12 @@ func TestNodeCannotInventDatabases(t *testing.T) {
 	})
 }
 
-// A node still has the authentic IDs of databases that were removed from it.
+// A node still knows the IDs of databases that were removed from it, and those IDs pass
+// the server's authenticity check. A restored server therefore adopts only databases that
+// were created between its backup and the restore.
 func TestNodeCannotReclaimRemovedDatabase(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		removed := unknownDatabase(f.newID("users"), "users")
+		removed := unknownDatabase(f.unrecordedID("users"), "users")
 		f.restoreServer()
 		// adopted simulates a restore restoreDay days after the database was created, from a
 		// backup that is backupAgeDays old. It returns the number of databases adopted.
@@ -269,7 +272,7 @@ func TestRestoredServerRepairsPassword(t *testing.T) {
 		newer := unknownDatabase(f.id, "orders")
 		newer.Spec.StorageBytes = 99 << 30
 		f.report(newer)
-		f.reportApps(api.Report{Deployments: []api.DeploymentReport{running(d.ID)}})
+		f.reportApps(api.Report{Deployments: []api.DeploymentReport{runningDeployment(d.ID)}})
 		f.reconcile()
 		equal(t, "limit", f.get().StorageBytes, 99<<30)
 		f.deploy("shop", linkedApp("orders")).wantError(t, api.InvalidState, "beckon db start orders")
@@ -286,11 +289,14 @@ func TestRestoredServerRepairsPassword(t *testing.T) {
 	})
 }
 
+// A restored server does not change a database's password while a linked app is an
+// orphan (a deployment that the server has no record of), because it could not give the
+// new password to that app.
 func TestPasswordRepairDoesNotCutOffOrphans(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		d := f.deploy("shop", linkedApp("orders")).must(t).Items[0]
 		orphan := api.UnexpectedDeployment{
-			DeploymentReport: running(d.ID), AppID: d.AppID, App: "shop", Revision: 1,
+			DeploymentReport: runningDeployment(d.ID), AppID: d.AppID, App: "shop", Revision: 1,
 			RecoveryData: f.AckSecrets(t, d.CommandID).RecoveryData,
 		}
 		for _, table := range []string{"rollout_nodes", "rollouts", "deployments", "commands"} {

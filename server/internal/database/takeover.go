@@ -49,7 +49,8 @@ func (s *Service) takeOver(tx *store.Tx, nodeID string, report api.DatabaseRepor
 	return nil
 }
 
-// moveDatabase moves a lost database, its backups and its schedules to a node.
+// moveDatabase reassigns a database whose node is gone ([api.DatabaseLost]), its
+// backups and its schedules to another node.
 func (s *Service) moveDatabase(tx *store.Tx, r dbrecord.Record, to node.Row) error {
 	// The old node's commands ended when it was revoked, but an operation may still be
 	// waiting for something else.

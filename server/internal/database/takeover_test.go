@@ -11,7 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// rejoin replaces the fixture's node with a new one.
+// rejoin joins a new node with a token that makes it the replacement of the fixture's
+// node, and switches the fixture to the new node.
 func (f *fixture) rejoin() {
 	f.Agent = f.JoinWith(f.t, api.CreateJoinTokenRequest{Replaces: f.ID}, api.JoinRequest{})
 	f.OfferDatabases(f.t)

@@ -33,7 +33,7 @@ type Record struct {
 
 	ProvisionedBy  string // ID of the last db.provision command known to be applied
 	PasswordStale  bool   // the node may not have the current password
-	CommandID      string // newest provision, stop, remove or purge command, until it ends
+	CommandID      string // latest provision, stop, remove or purge command; empty once it has ended
 	CommandEndedAt int64
 	RetryAt        int64 // earliest time of the next automatic command
 
@@ -48,8 +48,8 @@ type Record struct {
 	NameConflictNode string
 
 	// State is computed when the record is read. An unfinished operation takes
-	// precedence over what the node reported, so only its result ends a state such
-	// as "restoring".
+	// precedence over what the node reported, so a state such as "restoring" lasts
+	// until the operation ends.
 	State                    api.DatabaseState
 	NodeActive, NodeDraining bool
 }
@@ -110,7 +110,7 @@ func Select(tx *store.Tx, clause string, args ...any) ([]Record, error) {
 }
 
 // Find returns the database with the given ID or name, or [api.NotFound]. If no
-// current database has the name, it refers to the one that was removed last.
+// current database has the name, Find returns the most recently removed one that had it.
 func Find(tx *store.Tx, ref string) (Record, error) {
 	list, err := Select(tx, `WHERE d.id = $1 OR (d.name = $1 AND d.removed_at = 0)`, ref)
 	if err == nil && len(list) == 0 {

@@ -12,7 +12,8 @@ import (
 const idMACDigits = 12
 
 // NewID returns the ID of a new database. It ends with a MAC of the database's name, so
-// that a server that was restored from an earlier backup can recognize it.
+// that a server can verify an ID that a node reports even if it has no record of the
+// database, as after being restored from an earlier backup.
 func NewID(tx *store.Tx, v *vault.Vault, name string) (string, error) {
 	return withMAC(tx, v, tx.NewID("db"), name)
 }

@@ -56,7 +56,7 @@ func (r Record) checkLink(app string) error {
 	return nil
 }
 
-// AllowCommand returns the CLI command that adds app to the allowed apps.
+// AllowCommand returns the CLI command that allows app to link to the database.
 func (r Record) AllowCommand(app string) string {
 	command := "beckon db update " + r.Name
 	for _, name := range append(slices.Clone(r.AllowedApps), app) {

@@ -20,8 +20,8 @@ type Row struct {
 	RevisionID  string   // the revision may have been pruned
 	Seq         int64    // sequence number of the last command that changed the deployment
 	HostAccess  bool     // the revision has root-equivalent settings, such as bind mounts
-	Services    []string // names from the spec, as opposed to those the node reports
-	Desired     int      // expected instances, excluding completed ones
+	Services    []string // service names from the spec, not those that the node reports
+	Desired     int      // number of expected instances, excluding completed ones
 	NodeActive  bool
 	NodeOffline bool
 }
@@ -33,7 +33,8 @@ func Live(state api.DeploymentState) bool {
 		state == api.DeploymentStopped
 }
 
-// Present reports whether the deploy has finished and may have left instances.
+// Present reports whether the deployment may have instances on its node and is no
+// longer in progress: it is live, or its outcome is unknown.
 func (d Row) Present() bool { return Live(d.State) || d.State == api.DeploymentUnknown }
 
 // IsActive is the SQL condition that the deployment d is in progress or present.
@@ -164,8 +165,8 @@ func RevisionsInUse(tx *store.Tx, appName string) ([]string, error) {
 			WHERE d.app = $1 AND d.revision_id = r.id AND n.status = 'active' AND `+IsActive+`)`, appName)
 }
 
-// AnyHostAccess reports whether a revision of an app that has host access may be
-// running on an active node.
+// AnyHostAccess reports whether an active node may be running a revision of the app
+// that has host access (see [Row.HostAccess]).
 func AnyHostAccess(tx *store.Tx, appID string) (bool, error) {
 	ids, err := tx.QueryStrings(`SELECT d.id`+fromDeployments+`
 		WHERE d.app_id = $1 AND d.host_access AND n.status = 'active' AND `+IsActive+` LIMIT 1`, appID)

@@ -16,8 +16,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/volume"
 )
 
-// Create stores a waiting deployment of r. It uses the ID, NodeID, CommandID and
-// Images of d, and overwrites any earlier deployment with the same ID.
+// Create stores a deployment of r in the waiting state. It uses the ID, NodeID,
+// CommandID and Images of d, and overwrites any earlier deployment with the same ID.
+// nodeValues holds the node's ID, name and labels that the app receives as
+// environment variables; see [api.AppSpec.NodeValues].
 func Create(tx *store.Tx, r revision.Revision, d api.Deployment, nodeValues map[string]string) error {
 	desired := 0
 	for name, service := range r.Redacted.Services {
@@ -55,7 +57,7 @@ type Change struct {
 }
 
 // Update applies a change and records an event if the state differs. When d
-// becomes live, it replaces the app's previous deployment on the node.
+// becomes [Live], it replaces the app's previous deployment on the node.
 func Update(tx *store.Tx, d Row, c Change) error {
 	next := d.withChange(c)
 	if reflect.DeepEqual(d, next) {
@@ -108,9 +110,9 @@ func Update(tx *store.Tx, d Row, c Change) error {
 
 // markRevived flags an inactive deployment that its node reports as running again.
 // Such a deployment has no routes or certificates, because a compromised node could
-// have forged the report. It is not flagged if forging it would gain the node
-// nothing: the app is still assigned to the node, and d has the same routes as the
-// assigned deployment or belongs to the latest revision.
+// have forged the report. The deployment is not flagged if a forged report would
+// gain the node nothing: the app is still assigned to the node, and d has the same
+// routes as the assigned deployment or belongs to the latest revision.
 func markRevived(tx *store.Tx, d Row) error {
 	_, err := tx.Exec(`
 		UPDATE deployments SET revived = NOT EXISTS (
@@ -129,7 +131,7 @@ func markRevived(tx *store.Tx, d Row) error {
 func updateRollout(tx *store.Tx, from api.DeploymentState, d Row) error {
 	switch {
 	case d.State == api.DeploymentRunning,
-		d.State == api.DeploymentStopped && !from.Settled(): // an environment change of a stopped app
+		d.State == api.DeploymentStopped && !from.Settled(): // a stopped app got new environment variables
 		return rollout.Record(tx, d.NodeID, d.ID, "")
 	case d.State == api.DeploymentDegraded, d.State.Settled() && !from.Settled():
 		return rollout.Record(tx, d.NodeID, d.ID, cmp.Or(d.Message, string(d.State)))
@@ -168,8 +170,9 @@ func (d Row) withChange(c Change) Row {
 	return d
 }
 
-// makeCurrent makes d the current deployment of its app on its node. A newer one
-// whose state is unknown is left alone, because its result may still arrive.
+// makeCurrent makes d the current deployment of its app on its node. A newer
+// deployment whose state is unknown is not replaced, because its result may still
+// arrive. For reported, see [Change.Reported].
 func makeCurrent(tx *store.Tx, d Row, reported bool) error {
 	others, err := Active(tx, d.App, d.NodeID)
 	if err != nil {

@@ -18,8 +18,8 @@ type Summary struct {
 	HostAccess bool // a revision with host access may be running
 }
 
-// Summaries summarizes the named apps, or all apps if names is nil. Apps that are
-// not deployed on any node are omitted.
+// Summaries returns a map from app name to summary for the named apps, or for all
+// apps if names is nil. Apps that are not deployed on any node are omitted.
 func Summaries(tx *store.Tx, names []string) (map[string]Summary, error) {
 	load := func(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, names) }
 	wanted, summaries := map[string]bool{}, map[string]Summary{}
@@ -41,6 +41,7 @@ func CountActive(tx *store.Tx) (counts map[api.DeploymentState]int, err error) {
 	return counts, err
 }
 
+// statusSummary caches the status of all apps in memory, and is updated incrementally.
 var statusSummary = store.NewSummary(loadAllStatus, updateStatus, store.Nodes, store.Deployments, store.Apps)
 
 func loadAllStatus(tx *store.Tx) (*fleetStatus, error) { return loadStatus(tx, nil) }

@@ -19,13 +19,13 @@ func (c counts[K]) add(key K, n int) {
 // fleetStatus holds the status of apps as sums over their nodes, so that a change
 // on one node can be applied without reading the other nodes' deployments.
 type fleetStatus struct {
-	apps   map[string]*appStatus       // by ID; only those that have nodes
+	apps   map[string]*appStatus       // by app ID; omits apps that are on no node
 	active counts[api.DeploymentState] // deployments that match IsActive, by state
 }
 
 type appStatus struct {
 	name            string
-	nodes           map[string]*nodeStatus // by ID
+	nodes           map[string]*nodeStatus // by node ID
 	active, removed tally                  // sums over active nodes, and over all other nodes
 }
 
@@ -83,9 +83,9 @@ func (f *fleetStatus) count(a *appStatus, n *nodeStatus, sign int) {
 
 // nodeStatus is the status of one app on one node.
 type nodeStatus struct {
-	activeStates                   []api.DeploymentState
-	activeRevision, failedRevision int64    // the newest of each, or 0
-	problem                        *problem // the most important one, if any
+	activeStates                   []api.DeploymentState // one per deployment that matches IsActive
+	activeRevision, failedRevision int64                 // highest revision among active and failed deployments, or 0
+	problem                        *problem              // the most severe problem, if any
 	nodeActive, hostAccess         bool
 
 	// These fields describe the node's current deployment: the installed one if
@@ -134,11 +134,11 @@ func newNodeStatus(rows []statusRow) *nodeStatus {
 
 // tally is the sum of an app's status on some nodes.
 type tally struct {
-	deploying, live                  int        // deployments
-	hostAccess                       int        // nodes
-	all, current                     nodeCounts // current omits nodes with failedOnFormerNode
-	activeRevisions, failedRevisions counts[int64]
-	problems                         []*problem // sorted by compareProblems
+	deploying, live                  int           // numbers of deployments in progress and installed
+	hostAccess                       int           // number of nodes where the app has host access
+	all, current                     nodeCounts    // current omits nodes with failedOnFormerNode
+	activeRevisions, failedRevisions counts[int64] // revision number to number of nodes
+	problems                         []*problem    // sorted by compareProblems
 }
 
 // nodeCounts sums the current deployments of a set of nodes.

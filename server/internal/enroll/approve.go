@@ -132,7 +132,8 @@ func (a *approvalAttempt) decode(hash, key string) error {
 	return nil
 }
 
-// rejectCode records an event for a wrong code and returns the operator's error.
+// rejectCode records an event for a wrong code and returns the error to show the
+// operator.
 func (s *Service) rejectCode(ctx context.Context, a approvalAttempt) error {
 	message := fmt.Sprintf("%s: wrong approval code; attempts left: %d", a.nodeName, a.remaining)
 	if a.remaining == 0 {

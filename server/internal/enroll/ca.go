@@ -53,8 +53,8 @@ func (s *Service) caStatus(tx *store.Tx) (api.CA, error) {
 		return ca, nil
 	}
 	ca.OldSHA256 = string(seal.PinOf(state.CAs[1]))
-	// Agents accept a certificate only from a CA they trust, so presenting one
-	// from the new CA proves that the node trusts it.
+	// Agents accept a certificate only from a CA they trust, so a node that
+	// presents a certificate from the new CA must already trust that CA.
 	nodes, err := s.nodes.NotUsingCA(tx, pin)
 	ca.PendingCount = len(nodes)
 	for _, n := range nodes[:min(len(nodes), api.MaxPage)] {
@@ -93,8 +93,8 @@ var errUnchanged = errors.New("the keys are unchanged")
 
 // rotate runs one step of a CA rotation. It first calls check with the current
 // status, and stops if check fails. If the keys change, it records an event with the
-// message that check returned. The result lists the nodes that are pending or were
-// pending before this step.
+// message that check returned. The result lists the pending nodes, which still use the
+// old CA. If any were pending before this step, it lists those instead.
 func (s *Service) rotate(
 	ctx context.Context, kind string, step func(*store.Tx) (bool, error), check func(api.CA) (string, error),
 ) (ca api.CA, err error) {

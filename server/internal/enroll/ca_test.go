@@ -96,7 +96,7 @@ func TestCARotationTracksPendingNodes(t *testing.T) {
 	})
 }
 
-func TestTrustIsSignedForTheCaller(t *testing.T) {
+func TestTrustDocumentIsSignedForTheCallingNode(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	for _, c := range []struct{ node string }{{""}, {a.ID}} {

@@ -15,10 +15,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// clusterRecord holds the settings that a cluster's replacement inherits.
+// clusterRecord holds the stored settings of a Kubernetes cluster. A cluster that
+// joins to replace it inherits them.
 type clusterRecord struct {
 	name     string
-	maxTier  *int // of the Helm release; nil before the join
+	maxTier  *int // access tier of the agent's Helm release; nil until the cluster joins
 	settings api.Settings
 	info     api.KubernetesInfo
 }
@@ -33,8 +34,10 @@ func loadCluster(tx *store.Tx, id string) (c clusterRecord, err error) {
 	return c, nil
 }
 
-// prepareCluster sets the scope of a token's pending cluster, and returns the
-// requested Helm values with defaults applied. replacedID may be empty.
+// prepareCluster sets the inventory scope (which resources are collected) of cluster
+// id, which has a join token but has not joined yet. It returns the requested Helm
+// values with defaults applied. replacedID is the cluster that the token replaces, if
+// any.
 func prepareCluster(
 	tx *store.Tx, id, replacedID string, requested api.KubernetesInstall,
 ) (*api.KubernetesInstall, error) {
@@ -50,7 +53,8 @@ func prepareCluster(
 		Namespace: cmp.Or(requested.Namespace, replaced.info.Namespace, api.DefaultKubeNamespace),
 		Release:   cmp.Or(requested.Release, replaced.info.Release, api.DefaultKubeRelease),
 	}
-	// The replaced agent chose these values, and an operator will run the command.
+	// These values may come from the replaced cluster's agent, which is untrusted, and
+	// they end up in a Helm command that an operator will run.
 	if err := install.Validate(); err != nil {
 		return nil, api.Errorf(api.Invalid, "cluster %s reported an invalid namespace or Helm release name; "+
 			"specify them in the request", replaced.name).WithCause(err)
@@ -114,7 +118,8 @@ func deleteEarlierWithSameName(tx *store.Tx, id string) error {
 	return markDeleted(tx, ids...)
 }
 
-// inheritScope limits a cluster to the scope of another one, if that exists.
+// inheritScope limits cluster id to the inventory scope of cluster previousID. It does
+// nothing if previousID does not exist.
 func inheritScope(tx *store.Tx, id, previousID string) error {
 	previous, err := loadCluster(tx, previousID)
 	if err != nil {
@@ -163,8 +168,9 @@ func union[S ~string](a, b []S) []S {
 	return slices.Compact(all)
 }
 
-// addHelmCommand completes the response for a cluster's token. If replacedID is not
-// empty, the command also works if the Helm release already exists.
+// addHelmCommand adds the Helm install command, and any warnings about it, to the
+// response that creates a cluster's join token. If replacedID is not empty, the command
+// also works if the Helm release already exists.
 func (s *Service) addHelmCommand(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) error {
 	install := helm.Install{
 		Namespace: res.Kubernetes.Namespace, Release: res.Kubernetes.Release, Tier: *res.Kubernetes.Tier,
@@ -172,7 +178,7 @@ func (s *Service) addHelmCommand(tx *store.Tx, res *api.CreatedJoinToken, replac
 	}
 	args := s.kubeAgent.Command(install)
 	for i, arg := range args {
-		args[i] = shellWord(arg)
+		args[i] = shellQuote(arg)
 	}
 	res.Command = strings.Join(args, " ")
 	res.Warnings = append(res.Warnings, s.kubeAgent.Warnings(install)...)

@@ -18,7 +18,8 @@ func clusterToken(replaces string) api.CreateJoinTokenRequest {
 	return api.CreateJoinTokenRequest{Replaces: replaces, Kubernetes: &api.KubernetesInstall{}}
 }
 
-// clusterJoin returns the join request of the same cluster every time.
+// clusterJoin returns a cluster's join request. The machine ID is fixed, so the server
+// treats all such requests as coming from the same cluster.
 func clusterJoin() api.JoinRequest {
 	return api.JoinRequest{Kind: api.NodeKindKubernetes, Tier: new(2), MachineID: strings.Repeat("c", 64)}
 }
@@ -41,7 +42,7 @@ func wantScope(t *testing.T, a *servertest.Agent, want api.InventoryScope) {
 	}
 }
 
-func TestTokenIsForOneKind(t *testing.T) {
+func TestJoinTokenIsValidForOneNodeKind(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		join := func(token api.CreatedJoinToken, req api.JoinRequest) error {
 			req.Token, req.CSR = token.Token, servertest.CSR(t, servertest.Key(t))
@@ -190,7 +191,7 @@ func TestRejoinDoesNotWidenScope(t *testing.T) {
 	})
 }
 
-func TestSuccessorDeletesPredecessor(t *testing.T) {
+func TestApprovingReplacementDeletesOldCluster(t *testing.T) {
 	for name, replaces := range map[string]string{"replaces": "prod", "same machine ID": ""} {
 		t.Run(name, func(t *testing.T) {
 			servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
@@ -255,7 +256,8 @@ func TestRejoinUsesMostRecentScope(t *testing.T) {
 		want := updateScope(t, second, api.UpdateClusterRequest{Tier: new(1), ExcludeNamespaces: []string{"shop"}})
 		deleteNode(t, f, second.ID)
 
-		// The token names an outdated record, and the cluster was rebuilt.
+		// The token replaces the first node, not the most recent one, and the cluster was
+		// rebuilt, so it has a new machine ID.
 		rebuilt := clusterJoin()
 		rebuilt.MachineID = strings.Repeat("d", 64)
 		third := f.JoinWith(t, clusterToken(first.ID), rebuilt)
@@ -268,7 +270,7 @@ func TestRejoinUsesMostRecentScope(t *testing.T) {
 	})
 }
 
-func TestReplacementAdvice(t *testing.T) {
+func TestErrorsExplainHowToReplaceNode(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Reconfigure(func(c *wiring.Config) { c.AgentURL = "https://beckon.example:8443" })
 		wantText := func(err error, code api.Code, text string) {
@@ -297,7 +299,7 @@ func TestReplacementAdvice(t *testing.T) {
 	})
 }
 
-func TestUsedTokenOfConnectedCluster(t *testing.T) {
+func TestReusedTokenSuggestsReplacesOnlyToSameCluster(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		req := clusterToken("")
 		req.Name, req.AutoApprove = "prod", true

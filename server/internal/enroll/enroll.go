@@ -60,7 +60,7 @@ type Service struct {
 	agentURL   string
 	kubeAgent  helm.Source
 
-	approveMu sync.Mutex // serializes approvals, because hashing a code takes 64 MiB
+	approveMu sync.Mutex // serializes approvals, because hashing an approval code uses 64 MiB
 }
 
 // New returns a Service.

@@ -63,7 +63,7 @@ type joinToken struct {
 	id, nodeID                     string
 	kind                           api.NodeKind
 	replaces                       string   // ID of the node to replace, if any
-	usedKeyHash                    string   // of the identity key that used the token
+	usedKeyHash                    string   // hash of the public key of the agent that used the token
 	ca                             seal.Pin // the CA fingerprint in the join command
 	allowMachineReuse, autoApprove bool
 	expiresAt, usedAt, revokedAt   int64 // Unix milliseconds; 0 if unset

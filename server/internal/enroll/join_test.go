@@ -293,6 +293,8 @@ func TestRejectedJoinDoesNotReplaceNode(t *testing.T) {
 	})
 }
 
+// If a join request has no machine ID, the server uses PriorNodeID (the node that last
+// used the agent's state directory) to detect a machine that is already enrolled.
 func TestPriorNodeIdentifiesMachineWithoutID(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		live := f.Join(t, "live")

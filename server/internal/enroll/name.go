@@ -31,8 +31,9 @@ func nameFromHostname(hostname string) string {
 }
 
 // generateName names a node after the node it replaces, or else after its
-// hostname, and adds a suffix if that name is taken. Apps are placed by node name,
-// so a machine cannot claim even a removed node's name through its hostname.
+// hostname, and adds a suffix if that name is taken. For a name derived from the
+// hostname, the names of removed nodes also count as taken. Otherwise a machine could
+// choose its hostname to receive the apps that are placed on a removed node by name.
 func generateName(tx *store.Tx, token joinToken, hostname string) (string, error) {
 	suffix := idSuffix(token.nodeID)
 	name := nameFromHostname(hostname)

@@ -21,8 +21,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/upgrade"
 )
 
-// Purge deletes nodes that were removed at least [api.TombstoneTTL] ago, all their
-// data except events, and join tokens that expired equally long ago.
+// Purge deletes nodes that were removed at least [api.TombstoneTTL] ago, along with all
+// their data except events. It also deletes join tokens that expired at least that
+// long ago.
 //
 // Until then a removed node's row serves as a tombstone, so that an agent whose
 // certificate is still usable gets [api.NodeRevoked]. Purge does nothing while the

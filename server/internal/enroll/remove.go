@@ -66,8 +66,9 @@ func (s *Service) DeleteNode(ctx context.Context, req api.DeleteNodeRequest) (n 
 	return n, err
 }
 
-// markDeleted hides removed nodes from lists and from lookups by name, and deletes the
-// inventories of clusters. It skips nodes that are already deleted.
+// markDeleted hides nodes that were revoked or have left from lists and from lookups
+// by name. For a Kubernetes cluster, it also deletes the inventory. It skips nodes
+// that are already deleted.
 func markDeleted(tx *store.Tx, ids ...string) error {
 	for _, id := range ids {
 		var name string
@@ -124,7 +125,7 @@ func checkNotInUse(tx *store.Tx, n node.Row) error {
 	if err := checkNoData(tx, n.ID, api.NodeInUse); err != nil {
 		return err
 	}
-	running, err := app.RunningDeployments(tx, n.ID)
+	running, err := app.ActiveOrPendingDeployments(tx, n.ID)
 	if err != nil || len(running) == 0 {
 		return err
 	}
@@ -165,7 +166,7 @@ func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
 	if err := checkNoData(tx, id, api.WorkloadsRunning); err != nil {
 		return err
 	}
-	running, err := app.RunningDeployments(tx, id)
+	running, err := app.ActiveOrPendingDeployments(tx, id)
 	if err != nil || len(running) == 0 {
 		return err
 	}
@@ -176,9 +177,9 @@ func (s *Service) checkCanLeave(tx *store.Tx, id string) error {
 	return apiErr
 }
 
-// remove sets a node's status to revoked or left, and finalizes its unused join
-// token, commands, deployments and mesh membership. It does nothing if the node is
-// already removed.
+// remove sets a node's status to revoked or left, revokes its unused join token, and
+// updates its commands, deployments, databases and mesh membership accordingly. It
+// does nothing if the node is already removed.
 func (s *Service) remove(tx *store.Tx, id string, status api.NodeStatus, reason string) error {
 	var name string
 	tx.MarkChanged(store.Nodes, id)

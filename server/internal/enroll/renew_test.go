@@ -37,8 +37,9 @@ func TestRenewCertifiesNewKey(t *testing.T) {
 	})
 }
 
-// The server encrypts data with the key that belongs to the presented certificate.
-// After a lost renewal response, that is still the old one.
+// The server encrypts data for a node with the encryption key that belongs to the
+// certificate that the node presents. If a renewal response is lost, the node still
+// presents its old certificate, so the server must retain the old key.
 func TestRenewRetainsKeysInUse(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		identityKeys := []ed25519.PrivateKey{servertest.Key(t), servertest.Key(t), servertest.Key(t)}

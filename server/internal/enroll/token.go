@@ -56,7 +56,7 @@ func (s *Service) CreateToken(
 				return err
 			}
 		}
-		if err := s.addCommands(tx, &res, replacedID); err != nil {
+		if err := s.addJoinCommands(tx, &res, replacedID); err != nil {
 			return err
 		}
 		return event.Record(tx, api.Event{Kind: "join_token_created", NodeID: nodeID, Subject: t.ID})
@@ -91,7 +91,7 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 		}
 		res = first
 		res.Token, res.CASHA256 = token, string(pin)
-		if err := s.addCommands(tx, &res, replacedID); err != nil {
+		if err := s.addJoinCommands(tx, &res, replacedID); err != nil {
 			return err
 		}
 		return event.Record(tx, api.Event{Kind: "join_token_replaced", NodeID: first.NodeID, Subject: first.ID})
@@ -99,8 +99,9 @@ func (s *Service) ReissueToken(ctx context.Context, first api.CreatedJoinToken) 
 	return res, err
 }
 
-// addCommands adds the server's URL and the commands that use the token to res.
-func (s *Service) addCommands(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) (err error) {
+// addJoinCommands adds to res the server's URL, any warnings, and the shell commands
+// that join a node with the token.
+func (s *Service) addJoinCommands(tx *store.Tx, res *api.CreatedJoinToken, replacedID string) (err error) {
 	res.URL = s.agentURL
 	if res.Warnings, err = labelWarnings(tx, res.NodeID, replacedID); err != nil {
 		return err
@@ -108,7 +109,7 @@ func (s *Service) addCommands(tx *store.Tx, res *api.CreatedJoinToken, replacedI
 	if res.Kubernetes != nil {
 		return s.addHelmCommand(tx, res, replacedID)
 	}
-	flags := fmt.Sprintf("--url %s --token %s --ca-sha256 %s", shellWord(res.URL), res.Token, res.CASHA256)
+	flags := fmt.Sprintf("--url %s --token %s --ca-sha256 %s", shellQuote(res.URL), res.Token, res.CASHA256)
 	res.Command = "beckon-agent join " + flags
 	res.InstallCommand, err = s.releases.InstallCommand(tx, flags, res.ExpiresAt)
 	return err
@@ -137,19 +138,20 @@ func labelWarnings(tx *store.Tx, id, replacedID string) ([]string, error) {
 		"create the token with --label, or run `beckon node label` after the join", replaced.Name, replaced.Labels)}, nil
 }
 
-var plainWord = regexp.MustCompile(`^[\w:/.@+=-]+$`)
+var shellSafePattern = regexp.MustCompile(`^[\w:/.@+=-]+$`)
 
-// shellWord quotes s if it contains shell metacharacters, such as the brackets of an
+// shellQuote quotes s if it contains shell metacharacters, such as the brackets of an
 // IPv6 URL.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
+func shellQuote(s string) string {
+	if shellSafePattern.MatchString(s) {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// resolveReplaced returns the ID of the node to replace, or "" if ref is empty. The
-// node may already be removed, so that its machine can still take over its databases.
+// resolveReplaced returns the ID of the node to replace, or "" if ref is empty. A
+// node that was already removed is accepted, so that its machine can join again and
+// take over the old node's databases.
 func resolveReplaced(tx *store.Tx, ref string, kind api.NodeKind) (string, error) {
 	if ref == "" {
 		return "", nil
@@ -263,7 +265,8 @@ func (s *Service) RevokeToken(ctx context.Context, req api.RevokeJoinTokenReques
 	return t, err
 }
 
-// unjoinable matches pending nodes whose token is revoked or expired at time $1.
+// unjoinable is an SQL condition that matches pending nodes whose token is revoked or
+// expired at time $1.
 const unjoinable = `status = 'pending' AND id IN (
 	SELECT node_id FROM join_tokens WHERE used_at = 0 AND (revoked_at <> 0 OR expires_at <= $1))`
 

@@ -210,7 +210,8 @@ func TestSSEResumesFromLastEventID(t *testing.T) {
 	})
 }
 
-// The limits count the events that the same transaction has yet to insert.
+// The per-node limits on the number of events also count events that were recorded
+// earlier in the same transaction and have not been inserted yet.
 func TestLimitsApplyWithinOneTransaction(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {

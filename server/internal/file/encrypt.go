@@ -15,8 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// hasFingerprint matches an encrypted file by the keyed hash of its plaintext.
-// The redundant <> condition lets the database use a partial index.
+// hasFingerprint is a SQL condition that matches an encrypted file by its fingerprint,
+// the keyed hash of its plaintext. The redundant <> condition lets the database use a
+// partial index.
 const hasFingerprint = `fingerprint = $1 AND fingerprint <> ''`
 
 // keyID returns the vault ID of a file's key.

@@ -34,7 +34,7 @@ func putEncrypted(t *testing.T, f *servertest.Fleet, text string) api.PutFileRes
 	return res
 }
 
-func key(t *testing.T, f *servertest.Fleet, id string) (key string) {
+func decryptionKey(t *testing.T, f *servertest.Fleet, id string) (key string) {
 	t.Helper()
 	must(t, f.Store.View(t.Context(), func(tx *store.Tx) (err error) {
 		key, err = f.Files.Key(tx, id)
@@ -50,7 +50,7 @@ func wantPlaintext(t *testing.T, f *servertest.Fleet, stored api.File, want stri
 	if !stored.Encrypted || hash(ciphertext) != stored.SHA256 || int64(len(ciphertext)) != stored.SizeBytes {
 		t.Errorf("file = %+v, want it to describe the stored ciphertext", stored)
 	}
-	identity, err := age.ParseX25519Identity(key(t, f, stored.ID))
+	identity, err := age.ParseX25519Identity(decryptionKey(t, f, stored.ID))
 	must(t, err)
 	r, err := age.Decrypt(strings.NewReader(ciphertext), identity)
 	must(t, err)
@@ -66,13 +66,13 @@ func TestEncryptedUploadsAreDeduplicated(t *testing.T) {
 			t.Errorf("second Put() = %+v with blobs %v, want the existing file", again, listBlobs(t, f))
 		}
 		wantPlaintext(t, f, first.File, "one")
-		if key(t, f, first.ID) == key(t, f, other.ID) {
+		if decryptionKey(t, f, first.ID) == decryptionKey(t, f, other.ID) {
 			t.Error("two files have the same key")
 		}
 		if f.Count(t, `FROM files WHERE fingerprint = $1`, hash("one")) != 0 {
 			t.Error("the database contains the hash of the plaintext")
 		}
-		if plain := put(t, f, "one"); !plain.Created || key(t, f, plain.ID) != "" {
+		if plain := put(t, f, "one"); !plain.Created || decryptionKey(t, f, plain.ID) != "" {
 			t.Errorf("unencrypted Put() = %+v, want a separate file without a key", plain)
 		}
 		_, err := f.Files.Delete(t.Context(), api.DeleteFileRequest{ID: first.ID})
@@ -82,7 +82,8 @@ func TestEncryptedUploadsAreDeduplicated(t *testing.T) {
 	})
 }
 
-// atEOF is an empty reader that calls a function.
+// atEOF is an empty reader that calls a function when it is read. As the last part of
+// an io.MultiReader, it runs once the preceding content has been consumed.
 type atEOF func()
 
 func (fn atEOF) Read([]byte) (int, error) {
@@ -119,7 +120,7 @@ func TestUploadReplacesCorruptEncryptedFile(t *testing.T) {
 		if got := f.EventKinds(t, old.ID); !slices.Equal(got, []string{"file_stored", "file_replaced"}) {
 			t.Errorf("events = %v, want [file_stored file_replaced]", got)
 		}
-		if key(t, f, old.ID) == "" {
+		if decryptionKey(t, f, old.ID) == "" {
 			t.Error("the old key was deleted, but nodes may have cached the file")
 		}
 	})

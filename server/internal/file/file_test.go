@@ -294,7 +294,7 @@ func TestDelete(t *testing.T) {
 	})
 }
 
-func TestSweep(t *testing.T) {
+func TestSweepDeletesUnusedFiles(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "node-1")
 		needed, idle := put(t, f, "needed"), put(t, f, "idle")

@@ -22,7 +22,7 @@ func (s *Service) sweep(ctx context.Context) error {
 	if paused, err := fleetpause.Active(ctx, s.store); err != nil || paused {
 		return err
 	}
-	known := map[string]bool{}
+	known := map[string]bool{} // by SHA-256 digest; true if the blob must be retained
 	err := s.store.Update(ctx, func(tx *store.Tx) error {
 		clear(known) // the transaction may be retried
 		all, err := All(tx)

@@ -18,8 +18,9 @@ import (
 // setting names the row of the settings table that exists during a pause.
 const setting = "fleet_paused_at"
 
-// PausedSQL is an SQL condition that holds while the fleet is paused. Cached values
-// may depend on it.
+// PausedSQL is an SQL condition that holds while the fleet is paused. It is safe to
+// cache query results that depend on it in a [store.KeyedCache], because [Set] and
+// [Clear] invalidate those caches.
 const PausedSQL = `EXISTS (SELECT 1 FROM settings WHERE name = '` + setting + `')`
 
 // Since returns when the fleet was paused, or the zero time if it is not paused.

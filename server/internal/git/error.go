@@ -21,9 +21,10 @@ import (
 var notFoundPattern = regexp.MustCompile(
 	`(?i)not found|not be found|not exist|cannot find|not appear to be a git repository`)
 
-// explain converts an error from a git host into one for the operator. It does not
-// wrap or quote err, which can contain a response and the credential echoed in it.
-func explain(err error, l location, c credential) error {
+// explainFetchError converts an error from a git host into an API error for the
+// operator. It does not wrap or quote err, because err can contain a response from
+// the host that echoes the credential.
+func explainFetchError(err error, l location, c credential) error {
 	if _, ok := errors.AsType[*api.Error](err); ok {
 		return err
 	}

@@ -69,7 +69,7 @@ func (f *fetcher) download(ctx context.Context, l location, ref, packPath string
 	if err != nil {
 		return t, err
 	}
-	// receivePack enforces the download limit. This looser limit also bounds the
+	// fetchPack enforces the download limit. This looser limit also bounds the
 	// protocol's overhead.
 	var s session
 	if maxBytes := f.limits.DownloadBytes + maxAdvertisementBytes; l.scheme == "ssh" {
@@ -78,30 +78,30 @@ func (f *fetcher) download(ctx context.Context, l location, ref, packPath string
 		s, err = openHTTP(f.transport, l, c, maxBytes)
 	}
 	if err != nil {
-		return t, explain(err, l, c)
+		return t, explainFetchError(err, l, c)
 	}
 	defer s.Close()
 	refs, err := s.AdvertisedReferencesContext(ctx)
 	if err != nil {
-		return t, explain(err, l, c)
+		return t, explainFetchError(err, l, c)
 	}
 	if t, err = findTarget(refs, l, ref); err != nil {
 		return t, err
 	}
-	err = f.receivePack(ctx, s, l, newUploadPackRequest(refs, t), packPath)
+	err = f.fetchPack(ctx, s, l, newUploadPackRequest(refs, t), packPath)
 	switch {
 	case err == nil, errors.As(err, new(*fs.PathError)): // a problem with the server's disk
 		return t, err
 	case strings.Contains(err.Error(), "not our ref"):
 		return t, missingCommitError(l, t.commit)
 	}
-	return t, explain(err, l, c)
+	return t, explainFetchError(err, l, c)
 }
 
-// target is what a ref refers to.
+// target is the result of resolving a ref in the remote repository.
 type target struct {
 	ref    string        // full name; empty for a commit hash or a detached HEAD
-	want   plumbing.Hash // the commit, or an annotated tag of it
+	want   plumbing.Hash // object to request: the commit or its annotated tag
 	commit plumbing.Hash
 }
 
@@ -168,7 +168,7 @@ func newUploadPackRequest(refs *packp.AdvRefs, t target) *packp.UploadPackReques
 	return req
 }
 
-func (f *fetcher) receivePack(
+func (f *fetcher) fetchPack(
 	ctx context.Context, s session, l location, req *packp.UploadPackRequest, packPath string,
 ) error {
 	_ = req.Capabilities.Set(capability.NoProgress)

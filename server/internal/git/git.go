@@ -52,7 +52,7 @@ type Service struct {
 	dir       string
 	limits    Limits
 	transport *http.Transport
-	indexing  chan struct{} // semaphore for the step that needs the most memory
+	indexing  chan struct{} // semaphore for unpacking a packfile, which needs the most memory
 }
 
 // New returns a Service. It does no I/O.

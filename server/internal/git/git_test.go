@@ -23,7 +23,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// Text that must not leak into an error contains "canary".
+// In these tests, all text that must not leak into an error message contains the word
+// "canary". wantFetchError fails the test if an error contains that word.
 const password = "canary-password"
 
 type files = map[string]string
@@ -46,7 +47,7 @@ func (f *fixture) check(err error) {
 	}
 }
 
-func (f *fixture) login(req api.PutGitCredentialRequest) api.GitCredential {
+func (f *fixture) putCredential(req api.PutGitCredentialRequest) api.GitCredential {
 	f.t.Helper()
 	c, err := f.Git.PutCredential(f.t.Context(), req)
 	f.check(err)
@@ -62,8 +63,9 @@ func (f *fixture) fetch(url, ref string) *git.Checkout {
 	return c
 }
 
-// wantError checks that a fetch fails without revealing the password or leaving files.
-func (f *fixture) wantError(url, ref, want string) {
+// wantFetchError checks that a fetch fails with an error that contains want, without
+// revealing the password or leaving files.
+func (f *fixture) wantFetchError(url, ref, want string) {
 	f.t.Helper()
 	before, _ := os.ReadDir(f.Config.CheckoutDir)
 	_, err := f.Git.Fetch(f.t.Context(), "shop", url, ref, func(string) {})
@@ -144,7 +146,7 @@ func TestFetchRefs(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	f := newFixture(t)
 	r := f.host.Repo("shop")
-	f.wantError(r.URL, "", "the repository is empty")
+	f.wantFetchError(r.URL, "", "the repository is empty")
 	old := r.Commit("old", files{"v": "old"})
 	r.Commit("tagged", files{"v": "tagged"})
 	r.Git("tag", "--annotate", "--message", "Release", "v1")
@@ -164,11 +166,11 @@ func TestFetchRefs(t *testing.T) {
 				t.Errorf("Commit of %s = %+v, want %s", ref, c.Commit, want)
 			}
 		}
-		f.wantError(r.URL, strings.Repeat("1", 40), "has no commit")
+		f.wantFetchError(r.URL, strings.Repeat("1", 40), "has no commit")
 	}
-	f.wantError(r.URL, old[:12], "has no branch or tag")
+	f.wantFetchError(r.URL, old[:12], "has no branch or tag")
 	r.Git("symbolic-ref", "HEAD", "refs/heads/gone")
-	f.wantError(r.URL, "", "has no default branch")
+	f.wantFetchError(r.URL, "", "has no default branch")
 }
 
 func TestCredentialSelection(t *testing.T) {
@@ -176,29 +178,29 @@ func TestCredentialSelection(t *testing.T) {
 	r := f.host.Repo("team/shop")
 	r.Commit("first", files{"a": "1"})
 	r.RequirePassword("git", password)
-	f.login(api.PutGitCredentialRequest{URL: f.host.URL + "/tea", Password: password})
-	f.wantError(r.URL, "", "authentication is required, or the repository does not exist; store a credential")
-	f.login(api.PutGitCredentialRequest{URL: r.URL, Password: password, Apps: []string{"blog"}})
-	f.wantError(r.URL, "", "allow this app")
-	f.login(api.PutGitCredentialRequest{URL: f.host.URL, Password: "canary-wrong"})
-	f.wantError(r.URL, "", "authentication failed")
-	f.login(api.PutGitCredentialRequest{URL: f.host.URL + "/Team/", Password: password, Apps: []string{"shop"}})
+	f.putCredential(api.PutGitCredentialRequest{URL: f.host.URL + "/tea", Password: password})
+	f.wantFetchError(r.URL, "", "authentication is required, or the repository does not exist; store a credential")
+	f.putCredential(api.PutGitCredentialRequest{URL: r.URL, Password: password, Apps: []string{"blog"}})
+	f.wantFetchError(r.URL, "", "allow this app")
+	f.putCredential(api.PutGitCredentialRequest{URL: f.host.URL, Password: "canary-wrong"})
+	f.wantFetchError(r.URL, "", "authentication failed")
+	f.putCredential(api.PutGitCredentialRequest{URL: f.host.URL + "/Team/", Password: password, Apps: []string{"shop"}})
 	f.wantFiles(f.fetch(r.URL, ""), files{"a": "1"})
 
 	// The credential of one host does not follow a redirect to another.
 	redirector := f.serve(func(w http.ResponseWriter, req *http.Request) {
 		http.Redirect(w, req, f.host.URL+req.URL.RequestURI(), http.StatusFound)
 	})
-	f.login(api.PutGitCredentialRequest{URL: redirector, Password: password})
-	f.wantError(redirector+"/team/shop.git", "", "authentication failed")
+	f.putCredential(api.PutGitCredentialRequest{URL: redirector, Password: password})
+	f.wantFetchError(redirector+"/team/shop.git", "", "authentication failed")
 }
 
 func TestCredentialStorage(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Fleet: fleet, t: t}
 		secrets := f.Count(t, "FROM vault")
-		f.login(api.PutGitCredentialRequest{URL: "https://host/team.git", Password: "old"})
-		f.login(api.PutGitCredentialRequest{
+		f.putCredential(api.PutGitCredentialRequest{URL: "https://host/team.git", Password: "old"})
+		f.putCredential(api.PutGitCredentialRequest{
 			URL: "https://HOST/team", Username: "ci", Password: password, Apps: []string{"a"},
 		})
 		page, err := f.Git.ListCredentials(t.Context(), api.ListGitCredentialsRequest{})
@@ -208,14 +210,14 @@ func TestCredentialStorage(t *testing.T) {
 			t.Errorf("ListCredentials() = %+v, want the second credential", c)
 		}
 		req := api.PutGitCredentialRequest{URL: "https://host/team", Password: password}
-		if apps := f.login(req).Apps; len(apps) != 1 {
-			t.Errorf("Apps after a login without a list = %q, want the previous list", apps)
+		if apps := f.putCredential(req).Apps; len(apps) != 1 {
+			t.Errorf("Apps after PutCredential without a list = %q, want the previous list", apps)
 		}
 		req.Apps = []string{}
-		if apps := f.login(req).Apps; len(apps) != 0 {
-			t.Errorf("Apps after a login with an empty list = %q, want no limit", apps)
+		if apps := f.putCredential(req).Apps; len(apps) != 0 {
+			t.Errorf("Apps after PutCredential with an empty list = %q, want no limit", apps)
 		}
-		f.wantError("http://169.254.169.254/a", "", "metadata addresses are not allowed")
+		f.wantFetchError("http://169.254.169.254/a", "", "metadata addresses are not allowed")
 		for _, want := range []error{nil, api.NotFound} {
 			_, err := f.Git.DeleteCredential(t.Context(), api.DeleteGitCredentialRequest{URL: "https://host/team/"})
 			if !errors.Is(err, want) {
@@ -240,17 +242,17 @@ func TestHostErrors(t *testing.T) {
 		w.WriteHeader(cmp.Or(map[string]int{"missing": 404, "broken": 500}[name], 200))
 		fmt.Fprint(w, "0040canary ", r.Header.Get("Authorization"), strings.Repeat(" ", 64))
 	})
-	f.login(api.PutGitCredentialRequest{URL: url, Password: password})
-	f.wantError(url+"/missing", "", "repository not found")
-	f.wantError(url+"/broken", "", "HTTP status 500")
-	f.wantError(url+"/page", "", "no valid response from a git server")
-	f.wantError(url+"/metadata", "", "metadata addresses are not allowed")
-	f.wantError(url+"/file", "", "redirected to a location that is not allowed")
-	f.wantError(strings.Replace(url, "http", "https", 1), "", "does not use TLS")
-	f.wantError("http://127.0.0.1:1/a", "", "127.0.0.1:1 is unreachable")
+	f.putCredential(api.PutGitCredentialRequest{URL: url, Password: password})
+	f.wantFetchError(url+"/missing", "", "repository not found")
+	f.wantFetchError(url+"/broken", "", "HTTP status 500")
+	f.wantFetchError(url+"/page", "", "no valid response from a git server")
+	f.wantFetchError(url+"/metadata", "", "metadata addresses are not allowed")
+	f.wantFetchError(url+"/file", "", "redirected to a location that is not allowed")
+	f.wantFetchError(strings.Replace(url, "http", "https", 1), "", "does not use TLS")
+	f.wantFetchError("http://127.0.0.1:1/a", "", "127.0.0.1:1 is unreachable")
 	untrusted := httptest.NewTLSServer(f.host)
 	defer untrusted.Close()
-	f.wantError(untrusted.URL+"/a.git", "", "certificate is not trusted")
+	f.wantFetchError(untrusted.URL+"/a.git", "", "certificate is not trusted")
 }
 
 func TestSubmodulesAndLFS(t *testing.T) {
@@ -263,9 +265,9 @@ func TestSubmodulesAndLFS(t *testing.T) {
 	addSubmodule(shop, "vendor/lib", "../../other/lib.git", pinned)
 	shop.RequirePassword("git", password)
 	lib.RequirePassword("git", password)
-	f.login(api.PutGitCredentialRequest{URL: shop.URL, Password: password})
-	f.wantError(shop.URL, "", `submodule "vendor/lib": cannot fetch `+lib.URL+": authentication is required")
-	f.login(api.PutGitCredentialRequest{URL: lib.URL, Password: password})
+	f.putCredential(api.PutGitCredentialRequest{URL: shop.URL, Password: password})
+	f.wantFetchError(shop.URL, "", `submodule "vendor/lib": cannot fetch `+lib.URL+": authentication is required")
+	f.putCredential(api.PutGitCredentialRequest{URL: lib.URL, Password: password})
 	c := f.fetch(shop.URL, "")
 	f.wantFiles(c, files{
 		".gitmodules":  shop.Git("show", "HEAD:.gitmodules") + "\n",
@@ -276,7 +278,7 @@ func TestSubmodulesAndLFS(t *testing.T) {
 	}
 	for _, url := range []string{lib.Dir, "file://" + lib.Dir, "git://canary:canary@host/a", "ext::sh -c id"} {
 		addSubmodule(shop, "vendor/lib", url, pinned)
-		f.wantError(shop.URL, "", "invalid repository URL")
+		f.wantFetchError(shop.URL, "", "invalid repository URL")
 	}
 }
 
@@ -298,7 +300,7 @@ func TestMaliciousTrees(t *testing.T) {
 		f.check(os.WriteFile(filepath.Join(r.Dir, "tree"), []byte(tree), 0o600))
 		hash := r.Git("hash-object", "-w", "--literally", "-t", "tree", "tree")
 		r.Git("update-ref", "refs/heads/bad", r.Git("commit-tree", "-m", "bad", hash))
-		f.wantError(r.URL, "bad", "invalid or duplicate path")
+		f.wantFetchError(r.URL, "bad", "invalid or duplicate path")
 	}
 	if entries, _ := os.ReadDir(outside); len(entries) > 0 {
 		t.Errorf("the checkout wrote %v outside its directory", entries)
@@ -328,7 +330,7 @@ func TestLimits(t *testing.T) {
 		if limits.Timeout < time.Hour {
 			url = stalled
 		}
-		f.wantError(url, "", want)
+		f.wantFetchError(url, "", want)
 	}
 }
 
@@ -340,22 +342,22 @@ func TestSSH(t *testing.T) {
 	r.Commit("new", files{"v": "new"})
 	host := f.host.StartSSH()
 	url := host.URL + "/team/shop.git"
-	f.wantError(url, "", "SSH requires a key")
-	first := f.login(api.PutGitCredentialRequest{URL: host.URL})
-	f.wantError(url, "", "authentication failed")
+	f.wantFetchError(url, "", "SSH requires a key")
+	first := f.putCredential(api.PutGitCredentialRequest{URL: host.URL})
+	f.wantFetchError(url, "", "authentication failed")
 	host.Authorize(first.PublicKey)
 	f.wantFiles(f.fetch(url, ""), files{"v": "new"})
 	f.wantFiles(f.fetch(url, old), files{"v": "old"})
-	f.wantError(host.URL+"/missing.git", "", "repository not found")
-	f.wantError(host.URL+"/"+f.host.Repo("empty").Name+".git", "", "the repository is empty")
+	f.wantFetchError(host.URL+"/missing.git", "", "repository not found")
+	f.wantFetchError(host.URL+"/"+f.host.Repo("empty").Name+".git", "", "the repository is empty")
 
-	// Only the known_hosts lines for this host are used, and logging in again keeps the
-	// key.
+	// Only the known_hosts lines for this host are used, and storing the credential
+	// again keeps its SSH key.
 	name := "[127.0.0.1]:" + host.URL[strings.LastIndex(host.URL, ":")+1:]
 	other := "other.example " + host.HostKey + "\n"
-	f.login(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: other + name + " " + first.PublicKey})
-	f.wantError(url, "", "the host key does not match the recorded keys")
-	f.login(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: name + " " + host.HostKey})
+	f.putCredential(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: other + name + " " + first.PublicKey})
+	f.wantFetchError(url, "", "the host key does not match the recorded keys")
+	f.putCredential(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: name + " " + host.HostKey})
 	f.wantFiles(f.fetch(url, "main"), files{"v": "new"})
 
 	for want, req := range map[string]api.PutGitCredentialRequest{

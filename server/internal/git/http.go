@@ -27,8 +27,9 @@ func openHTTP(base http.RoundTripper, l location, c credential, maxBytes int64) 
 	return client.NewUploadPackSession(endpoint, auth)
 }
 
-// statusError is an HTTP error status. It omits the response body, because a URL
-// can name any server on the network and must not become a way to read from it.
+// statusError is an HTTP error status. It omits the response body, because a repository
+// URL can point to any server on the network, and users must not be able to read that
+// server's responses through error messages (server-side request forgery).
 type statusError int
 
 func (e statusError) Error() string { return fmt.Sprint("HTTP status ", int(e)) }

@@ -17,9 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// keyPair returns the private key to store for a location, in PEM format, and the
-// public key. Without a supplied key, it reuses the stored key, which the host may
-// already accept, or generates a key if none is stored.
+// keyPair returns the SSH private key to store for the repository URL l, in PEM
+// format, and its public key. If no key is supplied, it reuses the stored key, which
+// the git host may already accept, or generates a key if none is stored.
 func (s *Service) keyPair(tx *store.Tx, l location, supplied string) (private, public string, err error) {
 	key := []byte(supplied)
 	if supplied == "" {
@@ -75,8 +75,8 @@ func trustedHostKeys(ctx context.Context, l location, knownHosts string) (lines 
 	return text.String(), err
 }
 
-// lookUpHostKeys returns the keys that the content of a known_hosts file has for
-// one host.
+// lookUpHostKeys returns the keys listed for l's host in knownHosts, which is the
+// content of a known_hosts file.
 func lookUpHostKeys(l location, knownHosts string) (keys []ssh.PublicKey, err error) {
 	file, err := os.CreateTemp("", "beckon-known-hosts-") // the library reads only files
 	if err != nil {

@@ -85,7 +85,8 @@ func (l location) String() string {
 	return u.String()
 }
 
-// name returns the path in the form in which repositories are compared.
+// name returns the path normalized for comparing repositories: in lowercase, without
+// a leading slash or a .git suffix.
 func (l location) name() string {
 	return strings.TrimSuffix(strings.ToLower(strings.TrimPrefix(l.path, "/")), ".git")
 }

@@ -40,8 +40,9 @@ func corruptError(l location) error {
 	return api.Errorf(api.Invalid, "cannot fetch %s: the host sent incomplete or corrupt data; try again", l)
 }
 
-// checkPack measures the objects of a packfile without holding them in memory. A
-// small packfile can expand to any size.
+// checkPack returns an error if the number or uncompressed size of a packfile's objects
+// exceeds the limits. It does not hold the objects in memory, because a small packfile
+// can expand to any size.
 func checkPack(file io.Reader, l location, limits Limits) error {
 	scanner := packfile.NewScanner(file)
 	_, count, err := scanner.Header()

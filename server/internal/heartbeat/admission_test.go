@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-func TestWaitingRequestsHoldNoSlots(t *testing.T) {
+func TestLongPollsAndWaitsReleaseAdmissionSlots(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		current, err := f.Heartbeats.Cursors(a.Context(t.Context()), api.CursorsRequest{})

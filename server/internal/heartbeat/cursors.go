@@ -40,8 +40,9 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 	}
 }
 
-// streamReadTimeout keeps an unresponsive database connection from delaying the
-// nudges of other streams.
+// streamReadTimeout limits the time to read one node's cursors for its event stream,
+// so that an unresponsive database connection does not delay the change
+// notifications (nudges) of other nodes.
 const streamReadTimeout = 5 * time.Second
 
 // CursorsJSON returns the node's cursors, encoded for its event stream. On
@@ -77,6 +78,7 @@ func (s *Service) authorizedCursors(ctx context.Context, nodeID string) (api.Cur
 		return c, err
 	}
 	c.Trust = new(s.authority.State().Generation)
+	// Kubernetes clusters and nodes that await approval have no secrets cursor.
 	if approvedMachine := c.Secrets != nil; approvedMachine {
 		c.Logs = new(int64)
 		*c.Logs, err = s.appLogs.Cursor(ctx, nodeID)

@@ -13,7 +13,8 @@ import (
 )
 
 // Sweep clears the records of duplicate agents that have not sent a request for
-// [api.DuplicateIdentityTTL]. They have exited or joined as a new node.
+// [api.DuplicateIdentityTTL], and so must have exited or joined as a new node. A
+// duplicate is a second agent process that uses the identity of a connected node.
 func (s *Service) Sweep(ctx context.Context) error {
 	var ids []string
 	err := s.store.View(ctx, func(tx *store.Tx) (err error) {

@@ -43,7 +43,7 @@ type Config struct {
 	AppLogs   *logs.Service
 	History   *history.Service
 	Traffic   *history.Traffic
-	Limiter   *admission.Limiter // admits attempts to acquire a session
+	Limiter   *admission.Limiter // limits concurrent attempts to become a node's active agent
 	Clock     func() time.Time
 	Log       *slog.Logger
 }
@@ -80,9 +80,9 @@ func New(cfg Config) *Service {
 const crashAfterDeploymentsRead = "deployments read"
 
 // Heartbeat implements [api.Heartbeat]. It writes to the database only if the
-// agent's journal (its on-disk record of commands) was rolled back, if a cluster's
-// installation has changed, or if a change must be shared with other servers.
-// [presence.Tracker] stores everything else later.
+// agent's journal (its on-disk record of commands) was rolled back, if the installation
+// details of a Kubernetes agent have changed, or if a change must be shared with other
+// servers. [presence.Tracker] stores everything else later.
 func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res api.HeartbeatResponse, err error) {
 	caller := auth.CallerFrom(ctx)
 	if err := s.presence.Refresh(ctx); err != nil {
@@ -134,9 +134,9 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 	return res, err
 }
 
-// fillResponse sets the fields of res that come from the database. They are
-// cached, except for those that are sent only if the heartbeat included the hello
-// field (host details).
+// fillResponse sets the fields of res that come from the database. The cursors
+// and the list of missing results are cached. The other fields need a query, and are set
+// only if the heartbeat included the hello field (host details).
 func (s *Service) fillResponse(ctx context.Context, nodeID string, hello bool, res *api.HeartbeatResponse) (err error) {
 	if res.Cursors, err = s.authorizedCursors(ctx, nodeID); err != nil {
 		return err

@@ -18,6 +18,9 @@ import (
 // A session identifies an agent process. In WithSession("e1", 5, "a"), e1 is the
 // epoch (the ID of the agent's command journal), 5 is the number of times that
 // the agent has started, and "a" is a random value that the process chose.
+//
+// The server accepts heartbeats from only one session of a node at a time. That
+// session holds the node's lease, and these tests call it the holder.
 
 // A restarted agent is never rejected or reported as a duplicate, even with
 // delayed requests from its earlier processes, two servers and server restarts.
@@ -262,7 +265,7 @@ func TestFailedJournalCheckIsRepeated(t *testing.T) {
 	}
 	f.Exec(t, `ALTER TABLE nodes DROP CONSTRAINT fail`)
 	f.FlushAndSweep(t)
-	other.Node(t, a.ID) // waits for the shared status
+	other.Node(t, a.ID) // loads the node status that the first server flushed
 	req.Seq++
 	restored.WithServer(other).Heartbeat(t, req)
 	if s := f.CommandStatus(t, missing.ID); s.State != api.Lost {

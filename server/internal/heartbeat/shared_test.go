@@ -9,6 +9,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
+// These tests run two servers on one database. Only one agent process at a time may act
+// as a node; the tests call that process the holder.
+
 func TestDuplicateAgentOnAnotherServerIsDetected(t *testing.T) {
 	a, b := servertest.Pair(t)
 	holder := a.Join(t, "web")
@@ -26,9 +29,10 @@ func TestDuplicateAgentOnAnotherServerIsDetected(t *testing.T) {
 	}
 }
 
-// The holder's last heartbeat goes to a server whose clock is ahead. The other
-// server must not treat that heartbeat as expired, or as activity after the holder's
-// successor started.
+// The holder's last heartbeat goes to a server whose clock is ahead. A new agent
+// process (the successor) then connects to the other server. That server must not
+// treat the heartbeat as expired, or as proof that the holder was still running after
+// the successor started.
 func TestClockSkewBetweenServersIsNotADuplicate(t *testing.T) {
 	a, b := servertest.Pair(t)
 	holder := a.Join(t, "web")

@@ -25,7 +25,7 @@ type Source struct {
 	chartVersion string // set only for a chart in an OCI registry
 
 	repository  string
-	tag, digest string // if both are empty, the chart selects its own version
+	tag, digest string // if both are empty, the chart's default image tag is used
 
 	missingFlags []string // server flags that a development build needs but lacks
 }
@@ -139,7 +139,7 @@ func (s Source) Command(in Install) []string {
 	return args
 }
 
-// Warnings returns the known reasons why the command for in will not work or is unsafe.
+// Warnings returns the known reasons why the installation will not work or is unsafe.
 func (s Source) Warnings(in Install) (warnings []string) {
 	if len(s.missingFlags) > 0 {
 		warnings = append(warnings, "this server is a development build, for which no chart or image is published; "+

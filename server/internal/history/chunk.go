@@ -30,7 +30,9 @@ var (
 
 // seriesKey identifies an instance on a node. The zero value is the node itself.
 type seriesKey struct {
-	appOrDeployment string // app name; in a buffer, the unverified deployment ID
+	// appOrDeployment is the app name. For samples that are not stored yet (see
+	// [buffer]), it is the unverified deployment ID that the agent reported.
+	appOrDeployment string
 	service         string
 	replica         int
 }
@@ -132,7 +134,7 @@ func appendField(data, field []byte) []byte {
 
 var errMalformed = errors.New("malformed metrics chunk")
 
-// decode reverses [chunk.encode] for the series that match.
+// decode reverses [chunk.encode] for the series whose keys satisfy match.
 func decode(data []byte, match func(seriesKey) bool) (map[seriesKey][]point, error) {
 	if len(data) == 0 || data[0] != formatVersion {
 		return nil, errMalformed

@@ -21,8 +21,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxBufferedPoints limits a buffered series while the database rejects writes. At
-// the shortest sampling interval, that is enough for two flush cycles.
+// maxBufferedPoints limits the length of each buffered series while the database
+// rejects writes. At the shortest sampling interval, the limit covers twice the time
+// that it takes to flush every node's buffer.
 const maxBufferedPoints = 2 * flushesPerCycle * int(FlushInterval/time.Second) / rawResolution
 
 // flushTopic is the bus topic on which a server that has started or reconnected
@@ -63,8 +64,9 @@ func New(st *store.Store, heartbeatInterval func() time.Duration, log *slog.Logg
 	return s
 }
 
-// RecordAt buffers a sample that any server received at the given time, without
-// using the database. It keeps only a node's first sample in each 10-second period.
+// RecordAt buffers a sample that this server or another one received at the given
+// time. It does not use the database. It keeps only a node's first sample in each
+// 10-second period.
 func (s *Service) RecordAt(nodeID string, receivedAt time.Time, m api.Metrics) {
 	at := roundDown(receivedAt.Unix(), rawResolution)
 	s.mu.Lock()

@@ -244,8 +244,9 @@ func TestHostileNodeCannotForgeOrFloodSeries(t *testing.T) {
 		f.History.RecordAt(a.ID, f.Clock.Now(), cpu(100)) // too soon
 		f.Clock.Advance(10 * time.Second)
 	}
-	// Two series each have 180 points more than the limit of 120. Of the 600 made-up
-	// series, 199 fit and 401 are dropped.
+	// The node's series and the foreign deployment's series each receive 300 points,
+	// which is 180 more than the limit of 120. Of the 600 series with made-up names,
+	// 199 fit in the buffer and 401 are dropped.
 	if got, want := f.History.Dropped(), int64(2*180+401); got != want {
 		t.Errorf("Dropped() = %d, want %d", got, want)
 	}
@@ -262,7 +263,7 @@ func TestHostileNodeCannotForgeOrFloodSeries(t *testing.T) {
 	}
 }
 
-func TestFlushRotatesThroughNodes(t *testing.T) {
+func TestFlushStoresOldestNodeBuffersFirst(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	for _, want := range []int{100, 150} {
 		for i := range 150 {

@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// onEach calls fn for all servers concurrently.
-func onEach(t *testing.T, servers []*servertest.Fleet, fn func(*servertest.Fleet) error) {
+// onEachServer calls fn for all servers concurrently.
+func onEachServer(t *testing.T, servers []*servertest.Fleet, fn func(*servertest.Fleet) error) {
 	t.Helper()
 	var wg sync.WaitGroup
 	for _, f := range servers {
@@ -30,7 +30,7 @@ func TestSamplesSplitBetweenServersAreMerged(t *testing.T) {
 	deployRouted(t, a, "shop")
 	for i := range 4 {
 		a.Clock.Advance(30 * time.Second)
-		m := requests(300, "shop.test")
+		m := trafficMetrics(300, "shop.test")
 		m.Node = cpu(float64(10 * (i + 1))).Node
 		agent.WithServer(servers[i%2]).Heartbeat(t, api.HeartbeatRequest{Seq: int64(i + 1), Metrics: m})
 		check(t, servers[i%2].Presence.Flush(t.Context()))
@@ -40,13 +40,13 @@ func TestSamplesSplitBetweenServersAreMerged(t *testing.T) {
 		wantCPU(t, f, r, "[- 10 20 30 40]")
 	}
 
-	// These samples are on one server only.
+	// Each of these samples is known only to the server that recorded it.
 	for i, f := range servers {
 		a.Clock.Advance(30 * time.Second)
 		f.History.RecordAt(agent.ID, f.Clock.Now(), cpu(float64(50+10*i)))
 	}
-	onEach(t, servers, func(f *servertest.Fleet) error { return f.History.Flush(t.Context()) })
-	onEach(t, servers, func(f *servertest.Fleet) error { return f.Traffic.FlushAll(t.Context()) })
+	onEachServer(t, servers, func(f *servertest.Fleet) error { return f.History.Flush(t.Context()) })
+	onEachServer(t, servers, func(f *servertest.Fleet) error { return f.Traffic.FlushAll(t.Context()) })
 	for _, f := range servers {
 		wantCPU(t, f, r, "[- 10 20 30 40 50 60]")
 		wantTraffic(t, f, r, "[10 10 - -]")

@@ -27,8 +27,9 @@ type level struct {
 	retention  int64
 }
 
-// A raw chunk covers exactly one hourly point. Samples are retained for an extra
-// hour so that "the last day", extended to whole steps, is still available.
+// A chunk of raw samples covers one hour, so it is averaged into exactly one point of the
+// hourly level. Raw samples are retained for an extra hour, so that a query for the last
+// day can still use them after its range is rounded out to a multiple of its step.
 var (
 	rawLevel    = level{rawResolution, hour, int64(api.RawMetricsRetention.Seconds()) + hour}
 	hourlyLevel = level{hour, day, int64(api.MetricsRetention.Seconds())}
@@ -47,8 +48,9 @@ const (
 	maxDeletesPerTx = 500
 )
 
-// Flush stores the oldest buffers: all of them in a small fleet, and a tenth in a
-// large one. After a failure, the samples remain buffered.
+// Flush writes buffered samples to the database, starting with the nodes whose buffers
+// are oldest. It covers all nodes in a small fleet, and a tenth of them in a large one.
+// After a failure, the samples remain buffered.
 func (s *Service) Flush(ctx context.Context) error {
 	if s.flushAll.Swap(false) {
 		return s.FlushAll(ctx)
@@ -169,7 +171,7 @@ func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 	verified.intervalS = buffered.intervalS
 	var id, app string
 	var services []string
-	for _, key := range sortedKeys(buffered.series) { // the node, then deployments by age
+	for _, key := range sortedKeys(buffered.series) { // the node's own series, then deployments, oldest first
 		points := buffered.series[key]
 		if key.appOrDeployment != id {
 			var err error
@@ -179,7 +181,7 @@ func resolveApps(tx *store.Tx, nodeID string, buffered *chunk) (*chunk, error) {
 				return nil, err
 			}
 		}
-		if key.service == "" && len(services) == 1 { // the field is optional
+		if key.service == "" && len(services) == 1 { // agents may omit the service name
 			key.service = services[0]
 		}
 		if key != (seriesKey{}) && !slices.Contains(services, key.service) {

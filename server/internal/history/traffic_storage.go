@@ -31,16 +31,17 @@ const (
 // holds a single point.
 var trafficLevels = []level{{minute, minute, rawLevel.retention}, {hour, hour, hourlyLevel.retention}}
 
-// Flush stores the minutes for which every node should have sent its samples.
-// After a failure, they remain buffered.
+// Flush stores the buffered per-minute counts, for those minutes whose samples every
+// node should have sent by now. Counts that it fails to store remain buffered.
 func (t *Traffic) Flush(ctx context.Context) error {
 	return t.flush(ctx, roundDown(t.clock().Add(-api.MetricsInterval).Unix(), minute))
 }
 
-// FlushAll also stores incomplete minutes. Call it at shutdown.
+// FlushAll is like [Traffic.Flush], but also stores the counts of recent minutes that
+// may still receive samples. Call it at shutdown.
 func (t *Traffic) FlushAll(ctx context.Context) error { return t.flush(ctx, math.MaxInt64) }
 
-// A trafficBatch holds the minutes that one transaction adds.
+// A trafficBatch holds the per-minute counts that one transaction stores.
 type trafficBatch struct {
 	id        string
 	createdAt int64
@@ -67,7 +68,8 @@ func (t *Traffic) flush(ctx context.Context, before int64) error {
 	return t.storeBatches(ctx, batches)
 }
 
-// storeBatches adds the batches that it cannot store to t.failed.
+// storeBatches stores each batch in its own transaction. After an error, it adds the
+// failed batch and the remaining ones to t.failed, for the next flush to retry.
 func (t *Traffic) storeBatches(ctx context.Context, batches []trafficBatch) error {
 	for i, b := range batches {
 		if err := t.store.Update(ctx, func(tx *store.Tx) error { return t.storeBatch(tx, b) }); err != nil {
@@ -81,7 +83,9 @@ func (t *Traffic) storeBatches(ctx context.Context, batches []trafficBatch) erro
 }
 
 func (t *Traffic) storeBatch(tx *store.Tx, b trafficBatch) error {
-	if t.store.Bus().Shared() { // an earlier attempt may have committed without a response
+	// With a shared database, an earlier attempt may have committed although its
+	// response was lost. Record the batch ID so that the counts are added only once.
+	if t.store.Bus().Shared() {
 		first, err := tx.ExecAffected(`
 			INSERT INTO app_traffic_batches (id, created_at) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING`,
 			b.id, b.createdAt*1000)
@@ -97,7 +101,8 @@ func (t *Traffic) storeBatch(tx *store.Tx, b trafficBatch) error {
 	return nil
 }
 
-// takePending removes and returns the minutes that start before the given time.
+// takePending removes and returns the buffered counts of the minutes that start before
+// the given time, in Unix seconds.
 func (t *Traffic) takePending(before int64) map[appMinute]TrafficCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -131,7 +136,7 @@ func addTraffic(tx *store.Tx, key appMinute, c TrafficCounts) error {
 }
 
 // Prune deletes expired history. It also drops the totals of hosts that no node has
-// routed for a day, and buffered minutes that could not be stored within a day.
+// routed for a day, and buffered counts that could not be stored within a day.
 func (t *Traffic) Prune(ctx context.Context) error {
 	cutoff := t.clock().Unix() - day
 	t.takePending(cutoff)
@@ -197,7 +202,8 @@ type trafficStep struct {
 }
 
 func readTraffic(tx *store.Tx, appName string, w window) ([]trafficStep, error) {
-	// The latest step may be incomplete, which must not lower its rates.
+	// The latest step may be incomplete. Its rates are computed over the time up to
+	// the end of the last stored minute, so that they do not appear too low.
 	var lastMinute int64
 	err := tx.QueryRow(`SELECT COALESCE(MAX(start_at) / 1000, $3) FROM app_traffic
 		WHERE app = $1 AND resolution_s = $2`, appName, minute, w.end).Scan(&lastMinute)

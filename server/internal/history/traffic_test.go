@@ -36,7 +36,7 @@ func deployRouted(t *testing.T, f *servertest.Fleet, app string) {
 	check(t, err)
 }
 
-func requests(n int64, hosts ...string) *api.Metrics {
+func trafficMetrics(n int64, hosts ...string) *api.Metrics {
 	m := &api.Metrics{Traffic: []api.HostTraffic{}}
 	for _, host := range hosts {
 		m.Traffic = append(m.Traffic, api.HostTraffic{
@@ -75,14 +75,14 @@ func TestTrafficCountsRoutedRequestsOnce(t *testing.T) {
 			check(t, err)
 		}
 		f.Clock.Advance(time.Minute)
-		send(a, 1, requests(60, "shop.test", "www.shop.test", "unknown.test"))
-		send(a, 2, requests(60, "shop.test")) // in the same second
-		send(a, 2, requests(60, "shop.test")) // duplicate
-		send(b, 1, requests(60, "shop.test"))
-		send(c, 1, requests(60, "shop.test", "blog.test")) // c does not have shop
+		send(a, 1, trafficMetrics(60, "shop.test", "www.shop.test", "unknown.test"))
+		send(a, 2, trafficMetrics(60, "shop.test")) // in the same second
+		send(a, 2, trafficMetrics(60, "shop.test")) // duplicate
+		send(b, 1, trafficMetrics(60, "shop.test"))
+		send(c, 1, trafficMetrics(60, "shop.test", "blog.test")) // c does not have shop
 		f.Clock.Advance(time.Minute)
-		send(a, 2, requests(60, "shop.test")) // late duplicate
-		send(b, 2, requests(0))
+		send(a, 2, trafficMetrics(60, "shop.test")) // late duplicate
+		send(b, 2, trafficMetrics(0))
 		f.Clock.Advance(time.Minute)
 		send(b, 3, &api.Metrics{}) // not measured
 		// On PostgreSQL, a node that comes back online causes a write.
@@ -115,7 +115,7 @@ func TestSteadyTrafficHasASteadyRateUntilItExpires(t *testing.T) {
 		deployRouted(t, f, "shop")
 		for _, intervalS := range []int{45, 45, 150, 25, 25, 25, 25} {
 			f.Clock.Advance(time.Duration(intervalS) * time.Second)
-			m := requests(int64(20*intervalS), "shop.test")
+			m := trafficMetrics(int64(20*intervalS), "shop.test")
 			m.IntervalS = intervalS
 			check(t, f.Traffic.Record(t.Context(), a.ID, *m))
 			check(t, f.Traffic.Flush(t.Context()))
@@ -124,7 +124,7 @@ func TestSteadyTrafficHasASteadyRateUntilItExpires(t *testing.T) {
 		firstHour := api.MetricsRange{Since: start, Until: start.Add(time.Hour), StepS: 3600}
 		wantTraffic(t, f, firstHour, "[20]")
 
-		check(t, f.Traffic.Record(t.Context(), a.ID, *requests(400, "shop.test"))) // 7,200 in total
+		check(t, f.Traffic.Record(t.Context(), a.ID, *trafficMetrics(400, "shop.test"))) // 7,200 in total
 		check(t, f.Traffic.FlushAll(t.Context()))
 		pruneAfter := func(d time.Duration, want int) {
 			f.Clock.Advance(d)

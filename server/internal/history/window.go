@@ -13,8 +13,8 @@ var defaultSteps = []int64{
 	30, minute, 2 * minute, 3 * minute, 5 * minute, 6 * minute, 10 * minute, 15 * minute, 30 * minute, hour,
 }
 
-// timeRange returns the requested range, limited to the retention period. It
-// returns [api.Invalid] if the whole range is outside that period.
+// timeRange returns the requested range in Unix seconds, limited to the retention
+// period. It returns [api.Invalid] if the whole range is outside that period.
 func timeRange(r api.MetricsRange, now time.Time) (from, to int64, err error) {
 	to = now.Unix() + 1 // include a sample from this second
 	if !r.Until.IsZero() {
@@ -39,7 +39,8 @@ func levelFor(from int64, now time.Time) level {
 	return hourlyLevel
 }
 
-// A window is the time axis of a response: [start, end) in whole steps.
+// A window is the time axis of a response: the range [start, end) in Unix seconds,
+// divided into steps of equal length. A series has one value for each step.
 type window struct {
 	level            level
 	start, end, step int64

@@ -45,6 +45,7 @@ func (s *Server) putBuildBlob(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
+// collectBuilds adds the build metrics to snapshot.
 func (s *Server) collectBuilds(tx *store.Tx, snapshot *metric.Snapshot) error {
 	for state, total := range s.svc.Builds.Totals() {
 		snapshot.Add(metric.Builds, float64(total.Count), string(state))

@@ -43,7 +43,7 @@ type Server struct {
 	svc       *wiring.Services
 	registry  *metric.Registry
 	started   time.Time
-	ready     sqliteWriteCheck
+	ready     sqliteWriteCheck // used by /readyz
 	downloads downloadLimiter
 
 	credentials knownCredentials

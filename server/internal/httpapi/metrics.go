@@ -191,7 +191,7 @@ func (s *Server) collectTraffic(snapshot *metric.Snapshot) {
 	}
 }
 
-// collectNodeTotals adds the numbers of nodes.
+// collectNodeTotals adds fleet-wide node counts, such as by status and by transport.
 func (s *Server) collectNodeTotals(tx *store.Tx, snapshot *metric.Snapshot) error {
 	totals, err := s.svc.Nodes.Totals(tx)
 	if err != nil {
@@ -212,8 +212,8 @@ func (s *Server) collectNodeTotals(tx *store.Tx, snapshot *metric.Snapshot) erro
 	return nil
 }
 
-// collectNodes adds the metrics of each node and of its apps, unless they are
-// turned off.
+// collectNodes adds the metrics of each node and of its apps, unless per-node
+// metrics are disabled.
 func (s *Server) collectNodes(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if s.cfg.NoPerNodeMetrics {
 		return nil

@@ -51,7 +51,8 @@ func collectRollouts(tx *store.Tx, snapshot *metric.Snapshot) error {
 	if err != nil {
 		return err
 	}
-	// Agent upgrades share one label value, which is not a valid app name.
+	// Rollouts of agent upgrades have no app. They share the app label "(agent)",
+	// which cannot collide with an app name. counts is keyed by app and node state.
 	paused, counts := map[string]bool{}, map[[2]string]int{}
 	for _, r := range openRollouts {
 		status, err := r.Describe(tx)

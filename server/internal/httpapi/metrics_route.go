@@ -11,7 +11,9 @@ import (
 // collectRoutes adds the states of routes and the expiry of their certificates.
 func collectRoutes(tx *store.Tx, snapshot *metric.Snapshot) error {
 	routes, err := ingress.Summaries(tx, "")
-	counts, expiry := map[[2]string]float64{}, map[[2]string]*time.Time{} // by label values
+	// The keys are the metrics' label values: {app, state} for the route counts, and
+	// {host, TLS mode} for the earliest certificate expiry.
+	counts, expiry := map[[2]string]float64{}, map[[2]string]*time.Time{}
 	for _, r := range routes {
 		counts[[2]string{r.App, string(r.State)}]++
 		labels, c := [2]string{r.Host, string(r.TLS)}, r.CertificateStatus

@@ -104,9 +104,10 @@ func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handle
 	})
 }
 
-// syncCaches reloads the keys if another server has rotated the CA. A heartbeat
-// reuses that check to validate all its cache reads. Other requests validate each
-// read separately, because they may block while the cached data changes.
+// syncCaches reloads the keys if another server has rotated the CA. For a heartbeat,
+// it checks once for changes by other servers, and all cache reads of the request
+// share that check. Other requests check before each read, because they may block
+// while the cached data changes.
 func (s *Server) syncCaches(next http.Handler) http.Handler {
 	if !s.store.Bus().Shared() {
 		return next
@@ -132,8 +133,8 @@ func requireApproved(next http.Handler) http.Handler {
 	})
 }
 
-// requireNodeKind rejects nodes that are not among the endpoint's callers. It runs
-// after [Server.requireNode].
+// requireNodeKind rejects a node whose kind (machine or Kubernetes cluster) may not
+// call the endpoint. It runs after [Server.requireNode].
 func requireNodeKind(endpoint api.EndpointInfo) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		if endpoint.Public || endpoint.Callers == api.AnyNode {
@@ -155,7 +156,7 @@ func requireNodeKind(endpoint api.EndpointInfo) func(http.Handler) http.Handler 
 // signature is still an error, so that the agent signs the request again.
 func (s *Server) optionalNodeAuth(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if sig, signed := r.Context().Value(signatureKey{}).(signatureResult); signed && sig.err != nil {
+		if sig, signed := r.Context().Value(signatureResultContextKey{}).(signatureResult); signed && sig.err != nil {
 			rest.WriteError(w, r, sig.err)
 			return
 		}
@@ -166,9 +167,10 @@ func (s *Server) optionalNodeAuth(next http.Handler) http.Handler {
 	})
 }
 
-// agentHeaders adds the agent's protocol, version and session headers to the
-// caller. Unless anyProtocol is set, it rejects an unsupported protocol version
-// before the request has any effect. See PROTOCOL.md, "Version negotiation".
+// agentHeaders parses the agent's protocol, version and session headers into the
+// [auth.Caller] in the request's context. Unless anyProtocol is set, it rejects an
+// unsupported protocol version before the request has any effect. See PROTOCOL.md,
+// "Version negotiation".
 func (s *Server) agentHeaders(anyProtocol bool) func(http.Handler) http.Handler {
 	return withContext(func(r *http.Request) (context.Context, error) {
 		caller, err := parseAgentHeaders(auth.CallerFrom(r.Context()), r.Header)

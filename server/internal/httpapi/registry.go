@@ -31,8 +31,8 @@ func (s *Server) getBlob(w http.ResponseWriter, r *http.Request) error {
 	return rest.ServeContent(w, r, `"`+req.Digest+`"`, size, content)
 }
 
-// collectRegistry omits the metrics if the registry cannot be read, so that the
-// rest of the scrape succeeds.
+// collectRegistry adds the built-in registry's usage metrics to snapshot. It omits
+// them if the registry cannot be read, so that the rest of the scrape succeeds.
 func (s *Server) collectRegistry(ctx context.Context, snapshot *metric.Snapshot) {
 	usage, err := s.svc.Registry.Usage(ctx)
 	if err != nil {

@@ -49,15 +49,16 @@ func (s *Server) bindAgentRoutes(r *rest.Router) {
 		rest.BindRaw(r, api.Stream, s.serveStream)
 		rest.Bind(r, api.GetConfig, s.svc.NodeConfig.Config)
 	}, s.requireNode(0), s.agentHeaders(false), s.requireSession)
-	// These accept any protocol version and do not require the session. An agent must
-	// be able to upgrade and report the outcome even if it is outdated, or cannot
-	// regain the session after a rollback.
+	// The upgrade endpoints accept any protocol version and skip requireSession. An
+	// agent must be able to upgrade and report the outcome even if it is outdated, or
+	// cannot become the node's active session again after a rollback.
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.GetUpgrade, s.svc.Upgrades.Fetch)
 		rest.Bind(r, api.PostUpgradeReport, s.svc.Upgrades.Report)
 	}, s.requireNode(0), s.agentHeaders(true), requireApproved)
 	// Leave and the diagnostics endpoints are called from the command line
-	// while the agent is running, so they do not acquire the node's session.
+	// while the agent is running, so they skip requireSession, which admits only one
+	// process per node.
 	r.Group(func(r *rest.Router) {
 		rest.Bind(r, api.Leave, s.svc.Enroll.Leave)
 	}, s.requireNode(0), s.auditJoinOrLeave(api.Leave.Describe()), s.agentHeaders(false))
@@ -187,12 +188,12 @@ func (s *Server) OperatorHandler() http.Handler {
 		rest.BindList(r, api.ListAccessLog, s.svc.Access.ListUses)
 		s.bindCommandRoutes(r)
 		rest.BindList(r, api.ListEvents, s.svc.Events.List,
-			rest.WithResumeKey[api.ListEventsRequest, api.Page[api.Event]](event.ValidID),
+			rest.WithSortKeyAsCursor[api.ListEventsRequest, api.Page[api.Event]](event.ValidID),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("application/x-ndjson", s.svc.Events.NDJSON),
 			rest.WithContentType[api.ListEventsRequest, api.Page[api.Event]]("text/event-stream", s.svc.Events.SSE))
 		s.bindAuthRoutes(r)
 		rest.BindList(r, api.ListAudit, s.svc.Audit.List,
-			rest.WithResumeKey[api.ListAuditRequest, api.Page[api.AuditEntry]](isAuditSeq),
+			rest.WithSortKeyAsCursor[api.ListAuditRequest, api.Page[api.AuditEntry]](isAuditSeq),
 			rest.WithContentType[api.ListAuditRequest, api.Page[api.AuditEntry]]("application/x-ndjson", s.svc.Audit.NDJSON))
 	})
 	return r

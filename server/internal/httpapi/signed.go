@@ -29,7 +29,7 @@ type signatureResult struct {
 	err    error
 }
 
-type signatureKey struct{}
+type signatureResultContextKey struct{}
 
 // signedMode verifies a signed request, stores the result for authenticateNode,
 // and signs the response.
@@ -49,7 +49,7 @@ func (s *Server) signedMode(next http.Handler) http.Handler {
 
 func (s *Server) verifyAndServe(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	caller, authentic, err := s.verifySignature(r)
-	r = r.WithContext(context.WithValue(r.Context(), signatureKey{}, signatureResult{caller, err}))
+	r = r.WithContext(context.WithValue(r.Context(), signatureResultContextKey{}, signatureResult{caller, err}))
 	if !authentic {
 		next.ServeHTTP(w, r)
 		return
@@ -75,7 +75,7 @@ func (s *Server) verifySignature(r *http.Request) (caller auth.Caller, authentic
 // has none, by the client certificate. In both cases the node's certificate is
 // accepted for up to grace after it expires.
 func (s *Server) authenticateNode(r *http.Request, grace time.Duration) (auth.Caller, error) {
-	sig, signed := r.Context().Value(signatureKey{}).(signatureResult)
+	sig, signed := r.Context().Value(signatureResultContextKey{}).(signatureResult)
 	switch {
 	case !signed:
 		return s.svc.Verifier.Identify(r.Context(), r.TLS, grace)

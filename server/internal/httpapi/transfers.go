@@ -27,7 +27,7 @@ func (s *Server) bindTransferRoutes(r *rest.Router) {
 }
 
 // putTransfer returns a handler for [api.PutTransferContent] or
-// [api.PutUploadChunk]. put limits the size of the body.
+// [api.PutUploadChunk]. The put function must limit the size of the body.
 func putTransfer(
 	put func(context.Context, api.PutTransferRequest, io.Reader) (api.Transfer, error),
 ) func(http.ResponseWriter, *http.Request) error {

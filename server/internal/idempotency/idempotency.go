@@ -21,8 +21,9 @@ import (
 // keyTTL is how long a key is retained.
 const keyTTL = 24 * time.Hour
 
-// pendingTTL applies to a request whose change has committed without a response.
-// For that long, another server is assumed to be still handling the request.
+// pendingTTL is how long a key that has been stored without a response is assumed to
+// belong to a request that another server is still handling. After that, the
+// response is considered lost.
 const pendingTTL = time.Minute
 
 // Response is the stored HTTP status and JSON body of the original request.
@@ -121,7 +122,8 @@ func updateResponse(tx *store.Tx, r Request, resp Response) error {
 
 type earlyResponseKey struct{}
 
-// earlyResponse is the state of [StoreResponse] for one request.
+// earlyResponse tracks the response that [StoreResponse] stores in a request's
+// transaction, before the handler returns.
 type earlyResponse struct {
 	request Request
 	encode  func(res any) (*Response, error)

@@ -239,8 +239,8 @@ func TestConcurrentRetriesApplyOnce(t *testing.T) {
 	})
 }
 
-// A response that is stored with the change survives a crash before End, and End
-// writes again only if the handler returned something else.
+// A response that is stored in the same transaction as the change survives a crash
+// before End. End writes again only if the handler's final response is different.
 func TestStoreResponse(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		encode := func(res any) (*idempotency.Response, error) {

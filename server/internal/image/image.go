@@ -34,7 +34,7 @@ type Service struct {
 	transport  http.RoundTripper
 	localNodes bool // nodes run on the server's machine
 
-	resolved, failed atomic.Int64
+	resolved, failed atomic.Int64 // numbers of successful and failed tag lookups
 }
 
 // New returns a Service.

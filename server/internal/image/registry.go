@@ -151,9 +151,9 @@ func isDenied(err error) bool {
 	return statusOf(err) == http.StatusUnauthorized || statusOf(err) == http.StatusForbidden
 }
 
-// DescribeError explains a failed request without quoting err, which may contain the
-// response. An image name can point at any host that the server can reach, and
-// must not become a way to read from it.
+// DescribeError explains a failed registry request without quoting err, which may
+// contain the response body. An image name can point at any host that the server can
+// reach, so quoting err would let a user read responses from internal hosts (SSRF).
 func DescribeError(err error) string {
 	switch status := statusOf(err); {
 	case isDenied(err):

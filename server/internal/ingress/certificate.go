@@ -102,7 +102,8 @@ func CheckCertificates(tx *store.Tx, routes []api.AppRoute) (warnings []string, 
 	return warnings, nil
 }
 
-// parseCertificate checks an upload. Its errors never quote the input.
+// parseCertificate validates an uploaded certificate and private key. Error messages
+// never include the input, so that they cannot leak the key.
 func parseCertificate(req api.PutCertificateRequest, now time.Time) (c api.Certificate, err error) {
 	pair, err := tls.X509KeyPair([]byte(req.Certificate), []byte(req.PrivateKey))
 	if err != nil {

@@ -90,8 +90,9 @@ func queryRoles(tx *store.Tx, nodes []node.Row) (map[string]role, error) {
 	return roles, err
 }
 
-// checkGateways calls [table.checkGrowth] for each gateway in tables that serves
-// any of the nodes, and returns the IDs of the nodes that are served.
+// checkGateways checks that routes fit in the routing table of each mesh gateway
+// that forwards traffic to any of nodes. tables holds routing tables by node ID. It
+// returns the set of IDs of the nodes that have such a gateway.
 func checkGateways(
 	tx *store.Tx, tables map[string]*table, routes []api.AppRoute, nodes []node.Row,
 ) (served map[string]bool, err error) {

@@ -18,15 +18,15 @@ import (
 // A revision claims its routes, which reserves them for its app, while either of
 // these SQL conditions is true. In both, r is the revision and a is the app.
 const (
-	// The controller may deploy r: its rollout is unfinished or was the last to
-	// complete.
+	// isDesired is true if the controller may deploy r, because the rollout of r is
+	// unfinished or is the app's last completed rollout.
 	isDesired = `EXISTS (
 		SELECT 1 FROM rollouts o WHERE o.version_id = r.id AND o.seq > a.obsolete_rollout_seq
 			AND (o.ended_at = 0 OR o.seq = (
 				SELECT MAX(seq) FROM rollouts WHERE subject_id = a.id AND state = 'completed')))`
-	// A node has an assigned deployment of r. An offline node may never reconnect,
-	// so it counts only if r is the latest revision and the app is not being
-	// removed.
+	// isRunning is true if a node has a deployment of r that matches
+	// [deployment.IsAssigned]. An offline node may never reconnect, so such a node
+	// counts only if r is the latest revision and the app is not being removed.
 	isRunning = `EXISTS (
 		SELECT 1 FROM deployments d JOIN nodes n ON n.id = d.node_id
 		WHERE d.revision_id = r.id AND ` + deployment.IsAssigned + ` AND n.status = 'active'
@@ -37,7 +37,8 @@ const (
 // and returns all routes that they claim.
 //
 // If a node reconnects with an outdated revision, two apps can claim a route.
-// The owner's claim comes first.
+// The claim that takes precedence is returned first: desired revisions (see
+// isDesired) come before those that are only running, then newer before older.
 func queryClaims(tx *store.Tx, condition string, args ...any) ([]api.AppRoute, error) {
 	rows, err := tx.Query(`
 		SELECT a.name, r.spec FROM revisions r JOIN apps a ON a.id = r.app_id
@@ -115,6 +116,8 @@ func (s *Service) Claim(tx *store.Tx, r revision.Revision) (warnings []string, e
 	return warnings, nil
 }
 
+// checkServerHosts returns [api.RouteConflict] if a route uses one of the Beckon
+// server's own host names. Local names and IP addresses are exempt.
 func (s *Service) checkServerHosts(routes []api.AppRoute) error {
 	for _, text := range s.cfg.ServerURLs {
 		u, err := url.Parse(text)
@@ -130,6 +133,8 @@ func (s *Service) checkServerHosts(routes []api.AppRoute) error {
 	return nil
 }
 
+// indexRoutes records the hosts of a revision in revision_hosts. It also stores the
+// digest of the routes and the ID of the revision in which they last changed.
 func indexRoutes(tx *store.Tx, revisionID string, routes []api.AppRoute) error {
 	for _, r := range routes {
 		_, err := tx.Exec(`
@@ -191,8 +196,9 @@ func wildcardOf(host string) string {
 	return "*." + parent
 }
 
-// checkAccess requires access to the apps that serve the host of r, directly or
-// through a wildcard, unless the app of r already owns the route.
+// checkAccess returns [api.RouteConflict] unless the caller's token can access every
+// other app that serves r.Host, directly or through a wildcard. It skips the check
+// if r.App already owns the route. byHost maps each host to its claimed routes.
 func checkAccess(ctx context.Context, r api.AppRoute, byHost map[string][]api.AppRoute) error {
 	existing := byHost[r.Host]
 	if slices.ContainsFunc(existing, func(e api.AppRoute) bool { return e.App == r.App && e.Path == r.Path }) {

@@ -11,9 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/wiring"
 )
 
-func TestConflictNamesTheOwner(t *testing.T) {
+func TestRouteConflictErrorNamesOwningApp(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.must(f.plan("blog", "b", rootRoute)) // claims nothing
+		f.must(f.plan("blog", "b", rootRoute)) // a plan does not reserve the route
 		f.deploy("shop", "a", rootRoute)
 		sameRoute := api.Route{Host: "SHOP.example.com.", Path: "/"}
 		f.wantError(errorOf(f.plan("blog", "b", sameRoute)), api.RouteConflict, "app shop")
@@ -31,11 +31,11 @@ func TestConflictNamesTheOwner(t *testing.T) {
 		f.wantError(errorOf(f.plan("blog", "b", sameRoute)), api.RouteConflict, "an app that this token cannot access")
 		_, err = f.Ingress.ListRoutes(f.ctx, api.ListRoutesRequest{App: "shop"})
 		f.wantError(err, api.InsufficientScope, "shop")
-		f.wantEqual("routes of other apps", f.list(api.ListRoutesRequest{Node: "a"}), []api.RouteSummary{})
+		f.wantEqual("routes of other apps", f.listRoutes(api.ListRoutesRequest{Node: "a"}), []api.RouteSummary{})
 	})
 }
 
-func TestConcurrentClaimsHaveOneWinner(t *testing.T) {
+func TestOnlyOneConcurrentDeployGetsRoute(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		var wg sync.WaitGroup
 		for i := range 6 {
@@ -62,15 +62,15 @@ func TestAppsCannotUseServerHostnames(t *testing.T) {
 
 func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.finish(f.deploy("broken", "a", rootRoute), api.OutcomeFailed)
-		f.install("shop", "a", rootRoute)
+		f.finishDeploy(f.deploy("broken", "a", rootRoute), api.OutcomeFailed)
+		f.deployAndSucceed("shop", "a", rootRoute)
 
 		withoutRoute := f.deploy("shop", "a")
 		f.wantError(errorOf(f.plan("blog", "a", rootRoute)), api.RouteConflict, "app shop")
-		f.finish(withoutRoute, api.OutcomeFailed)
+		f.finishDeploy(withoutRoute, api.OutcomeFailed)
 		f.wantError(errorOf(f.plan("blog", "a", rootRoute)), api.RouteConflict, "app shop")
-		f.install("shop", "a")
-		f.install("blog", "a", rootRoute)
+		f.deployAndSucceed("shop", "a")
+		f.deployAndSucceed("blog", "a", rootRoute)
 
 		removal, err := f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "blog"})
 		f.must(removal, err)
@@ -83,18 +83,18 @@ func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 
 func TestOfflineNodeDoesNotReserveRemovedRoute(t *testing.T) {
 	eachDB(t, func(_ *testing.T, f *fixture) {
-		f.install("shop", "", rootRoute)
+		f.deployAndSucceed("shop", "", rootRoute)
 		f.setOfflineExcept()
 		f.wantError(errorOf(f.plan("blog", "b", rootRoute)), api.RouteConflict, "app shop")
 		f.setOfflineExcept(f.b)
-		f.install("shop", "")
-		f.install("blog", "b", rootRoute)
+		f.deployAndSucceed("shop", "")
+		f.deployAndSucceed("blog", "b", rootRoute)
 
 		// Node a returns with the old revision, which does not regain the route.
 		f.setOfflineExcept(f.a, f.b)
-		f.wantEqual("routes of shop", f.list(api.ListRoutesRequest{App: "shop"}), []api.RouteSummary{})
+		f.wantEqual("routes of shop", f.listRoutes(api.ListRoutesRequest{App: "shop"}), []api.RouteSummary{})
 		f.wantError(errorOf(f.plan("shop", "a", rootRoute)), api.RouteConflict, "app blog")
-		f.install("blog", "", rootRoute)
+		f.deployAndSucceed("blog", "", rootRoute)
 		f.wantRoutes("blog shop.example.com/ acme")
 
 		f.setOfflineExcept()
@@ -108,21 +108,21 @@ func TestChangingTLSOfASharedHost(t *testing.T) {
 		plainRoot := api.Route{Host: host, TLS: api.TLSNone}
 		plainBlog := api.Route{Host: host, Path: "/blog", TLS: api.TLSNone}
 		admin, deployer := f.ctx, servertest.Operator(t, api.ScopeDeploy)
-		f.install("shop", "a", rootRoute)
+		f.deployAndSucceed("shop", "a", rootRoute)
 		f.wantError(errorOf(f.plan("blog", "a", plainBlog)), api.RouteConflict, "app shop serves")
 		f.ctx = deployer
 		f.must(f.plan("shop", "a", plainRoot)) // the host is not shared yet
-		f.install("blog", "a", api.Route{Host: host, Path: "/blog"})
+		f.deployAndSucceed("blog", "a", api.Route{Host: host, Path: "/blog"})
 		f.wantError(errorOf(f.plan("shop", "a", plainRoot)), api.RouteConflict, "admin token")
 
 		f.ctx = admin
 		change := f.deploy("shop", "a", plainRoot)
 		f.wantContains("warnings", change.Warnings, "different TLS settings")
 		f.wantRoutes("blog shop.example.com/blog acme", "shop shop.example.com/ acme")
-		f.finish(change, api.OutcomeSucceeded)
+		f.finishDeploy(change, api.OutcomeSucceeded)
 		f.wantRoutes("shop shop.example.com/ none", "blog shop.example.com/blog none")
 		f.ctx = deployer
-		f.wantEqual("warnings", f.install("blog", "a", plainBlog), []string(nil))
+		f.wantEqual("warnings", f.deployAndSucceed("blog", "a", plainBlog), []string(nil))
 	})
 }
 
@@ -142,7 +142,7 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 
 		conflicting := f.deploy("blog", "b", rootRoute)
 		f.wantError(errorOf(f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: d.ID})), api.RouteConflict, "app blog")
-		f.finish(conflicting, api.OutcomeFailed)
+		f.finishDeploy(conflicting, api.OutcomeFailed)
 		f.wantNudge(f.a, func() {
 			adopted, err := f.Apps.Adopt(f.ctx, api.AdoptOrphanRequest{ID: d.ID})
 			f.must(adopted, err)
@@ -156,15 +156,15 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 
 func TestNewRouteRequiresAccessToTheAppsOfItsHost(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.install("shop", "a", rootRoute, api.Route{Host: "*.example.com", TLS: api.TLSNone})
+		f.deployAndSucceed("shop", "a", rootRoute, api.Route{Host: "*.example.com", TLS: api.TLSNone})
 		limited := servertest.Operator(t, api.ScopeDeploy, "blog")
 		for _, r := range []api.Route{{Host: "login.example.com"}, {Host: host, Path: "/login"}} {
 			f.ctx = limited
 			f.wantError(errorOf(f.tryDeploy("blog", "a", r)), api.RouteConflict, "access both apps")
 			f.ctx = servertest.Operator(t, api.ScopeDeploy, "blog", "shop")
-			f.install("blog", "a", r)
+			f.deployAndSucceed("blog", "a", r)
 			f.ctx = limited
-			f.install("blog", "a", r, api.Route{Host: "example.com"})
+			f.deployAndSucceed("blog", "a", r, api.Route{Host: "example.com"})
 		}
 	})
 }

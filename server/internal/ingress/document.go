@@ -16,7 +16,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// Fetch implements [api.GetRoutes].
+// Fetch implements [api.GetRoutes]. It returns the signed routes document of the
+// calling node: its ingress settings, routes and encrypted certificates.
 func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Envelope, err error) {
 	caller := auth.CallerFrom(ctx)
 	var seq int64
@@ -57,7 +58,8 @@ func (s *Service) buildDocument(tx *store.Tx, caller auth.Caller, seq int64) (d 
 	if err != nil {
 		return d, err
 	}
-	// A change of labels can add apps without a deploy, so the table may be too large.
+	// Changing a node's labels can place more apps on it without the size check that a
+	// deploy performs, so the routing table may be too large.
 	if t.gateway == nil {
 		err = t.checkSize(tx, p.node)
 	} else if t, _, err = t.trimToFit(tx); err == nil {
@@ -95,9 +97,9 @@ func (s *Service) sealCertificates(tx *store.Tx, caller auth.Caller, names []str
 	return seal.Seal(recipient, seal.DocumentInfo(seal.TagRoutes, caller.Node, seq), data)
 }
 
-// DeploymentsChanged advances the routes cursors of a node and of the gateways that
-// serve it if their routes have changed, so that they fetch the routes again. Call
-// it after changing the node's deployments.
+// DeploymentsChanged makes a node and the gateways that serve it fetch their routes
+// again if those have changed, by advancing their routes cursors (version numbers).
+// Call it after changing the node's deployments.
 func (s *Service) DeploymentsChanged(tx *store.Tx, nodeID string) error {
 	var hasIngress, inMesh bool
 	var stored, storedForMesh string
@@ -121,9 +123,9 @@ func (s *Service) DeploymentsChanged(tx *store.Tx, nodeID string) error {
 	return node.Routes.BumpCursor(tx, s.cfg.Hub, nodeID)
 }
 
-// bumpCursors calls [node.Document.BumpCursors] and notifies the nodes.
+// bumpCursors calls [node.Document.BumpCursorsWhere] and notifies the nodes.
 func (s *Service) bumpCursors(tx *store.Tx, condition string, args ...any) error {
-	ids, err := node.Routes.BumpCursors(tx, condition, args...)
+	ids, err := node.Routes.BumpCursorsWhere(tx, condition, args...)
 	for _, id := range ids {
 		tx.AfterCommit(func() { s.cfg.Hub.Nudge(id) })
 	}

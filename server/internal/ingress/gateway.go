@@ -44,8 +44,8 @@ func servesNode(param string) string {
 	return `(n.id = ` + param + ` OR n.id IN (SELECT gateway_id FROM gateway_nodes WHERE node_id = ` + param + `))`
 }
 
-// routedDeployment is a deployment that has routes and matches
-// [deployment.IsAssigned].
+// routedDeployment is an active deployment (as defined by [deployment.IsAssigned]) that
+// has routes.
 type routedDeployment struct {
 	nodeID, app, revisionID string
 	// routesID is the revision in which the app's routes last changed. Deployments
@@ -92,8 +92,8 @@ func rankRoutes(deployments []routedDeployment) []routedDeployment {
 	})
 }
 
-// queryGatewayTables returns, by node ID, the tables of the gateways that match an
-// SQL condition.
+// queryGatewayTables returns, by node ID, the routing tables of the gateways that
+// match an SQL condition.
 func queryGatewayTables(routes routeLoader, condition string, args ...any) (map[string]*table, error) {
 	tables := map[string]*table{}
 	gateways, err := queryGateways(routes.tx, condition, args...)
@@ -126,9 +126,10 @@ func queryGatewayTables(routes routeLoader, condition string, args ...any) (map[
 	return tables, nil
 }
 
-// queryOwnedRoutes returns the [statusKey] of each currently owned route on the hosts
-// of the deployments. A deployment on an offline node may also have routes that its
-// app no longer owns.
+// queryOwnedRoutes determines which app currently owns each route on the host names that
+// the deployments use. It returns the set of those app and route pairs, keyed by
+// [statusKey]. A deployment on an offline node may also have routes that its app no
+// longer owns.
 func queryOwnedRoutes(tx *store.Tx, deployments []routedDeployment) (map[string]bool, error) {
 	if len(deployments) == 0 {
 		return nil, nil
@@ -205,9 +206,10 @@ func (g gateway) buildTable(loader routeLoader, deployments []routedDeployment, 
 	return t, nil
 }
 
-// trimToFit omits the largest apps from a gateway's table until it fits in a response,
-// and also returns their names. The controller can place apps without a size check,
-// and that must not block changes to the other apps.
+// trimToFit omits the apps with the most route data from a gateway's table until the
+// table fits in a response, and also returns the names of the omitted apps. The
+// controller places apps without checking the table's size, and an oversized table
+// must not block route changes for the other apps.
 func (t *table) trimToFit(tx *store.Tx) (fitted *table, omitted map[string]bool, err error) {
 	if err := t.checkSize(tx, t.gateway.name); !errors.Is(err, api.TooLarge) {
 		return t, nil, err
@@ -235,7 +237,8 @@ func (t *table) trimToFit(tx *store.Tx) (fitted *table, omitted map[string]bool,
 	return fitted, omitted, err
 }
 
-// remoteApps returns [api.MeshRoutes.Apps] for a gateway's table.
+// remoteApps returns the names of the apps on each other node that a gateway serves, by
+// node ID. See [api.MeshRoutes.Apps].
 func (t *table) remoteApps() map[string][]string {
 	apps := map[string][]string{}
 	for _, app := range slices.Sorted(maps.Keys(t.appNodes)) {

@@ -12,8 +12,9 @@ import (
 // notifyGateways makes the gateways that serve a node fetch their routes again if
 // the node's routes have changed. It reads only that node's deployments.
 //
-// The stored digest is cleared at the first change after the mesh is disabled, so
-// it cannot be out of date when the mesh is enabled again.
+// stored is the digest of the node's routes that the previous call saved in
+// nodes.mesh_routes_digest. The first call after the mesh is disabled clears it, so it
+// cannot be out of date when the mesh is enabled again.
 func (s *Service) notifyGateways(tx *store.Tx, nodeID string, inMesh bool, stored string) error {
 	var digest string
 	if inMesh {
@@ -21,7 +22,7 @@ func (s *Service) notifyGateways(tx *store.Tx, nodeID string, inMesh bool, store
 		if err != nil {
 			return err
 		}
-		finished := map[string]bool{} // by routesID
+		finished := map[string]bool{} // by routesID, whether any deployment with those routes has finished
 		for _, d := range deployments {
 			finished[d.routesID] = finished[d.routesID] || d.finished
 		}

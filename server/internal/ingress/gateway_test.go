@@ -17,7 +17,8 @@ import (
 var (
 	memberSettings  = api.MeshSettings{Enabled: true}
 	gatewaySettings = api.MeshSettings{Enabled: true, Gateway: true}
-	// siteGateway serves b, but not c.
+	// A gateway with these settings serves node b, which has the label site=x, but not
+	// node c.
 	siteGateway = api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}}
 	plainRoute  = api.Route{Host: host, TLS: api.TLSNone}
 )
@@ -36,8 +37,9 @@ func eachMesh(t *testing.T, test func(*testing.T, *fixture)) {
 	})
 }
 
-// wantApps checks which apps gateway a may forward to nodes b and c.
-func (f *fixture) wantApps(b, c string) {
+// wantForwardedApps checks the apps for which gateway a may forward requests to nodes b and c.
+// Each argument is a space-separated list of app names.
+func (f *fixture) wantForwardedApps(b, c string) {
 	f.t.Helper()
 	want := map[string][]string{}
 	for id, apps := range map[string]string{f.b.ID: b, f.c.ID: c} {
@@ -45,18 +47,18 @@ func (f *fixture) wantApps(b, c string) {
 			want[id] = strings.Fields(apps)
 		}
 	}
-	d, _ := f.fetch(f.a)
+	d, _ := f.fetchRoutes(f.a)
 	f.wantEqual("apps", fmt.Sprint(d.Mesh.Apps), fmt.Sprint(want))
 }
 
-// converge completes commands until there are none. After each one, it checks that
-// the routes of gateway a equal want, and that its cursor changes whenever its
-// document does.
+// converge runs the controller and completes queued commands until none remain. After
+// each command, it checks that the routes of gateway a equal want, and that the cursor
+// of the gateway's routes document changes whenever the document does.
 func (f *fixture) converge(want []api.AppRoute) {
 	f.t.Helper()
-	for previous, _ := f.fetch(f.a); ; {
+	for previous, _ := f.fetchRoutes(f.a); ; {
 		f.must(nil, f.Controller.Reconcile(f.ctx))
-		d, _ := f.fetch(f.a)
+		d, _ := f.fetchRoutes(f.a)
 		f.wantEqual("routes", d.Routes, want)
 		if d.Cursor == previous.Cursor && !reflect.DeepEqual(d, previous) {
 			f.t.Errorf("document changed from %+v to %+v without a new cursor", previous.Mesh, d.Mesh)
@@ -79,22 +81,22 @@ func TestGatewayGetsTheRoutesOfItsNodes(t *testing.T) {
 		f.must(f.uploadCertificate(host))
 		before := f.cursor(f.b)
 		f.wantNudge(f.a, func() { f.wantEqual("warnings", len(f.deploy("shop", "b", customCertRoute).Warnings), 0) })
-		f.wantEqual("warnings", len(f.install("wiki", "a", api.Route{Host: "wiki.localhost"})), 0)
-		f.install("blog", "c", api.Route{Host: "blog.localhost"})
-		f.install("worker", "c")
+		f.wantEqual("warnings", len(f.deployAndSucceed("wiki", "a", api.Route{Host: "wiki.localhost"})), 0)
+		f.deployAndSucceed("blog", "c", api.Route{Host: "blog.localhost"})
+		f.deployAndSucceed("worker", "c")
 		f.wantRoutes("blog blog.localhost/ internal", "shop shop.example.com/ custom", "wiki wiki.localhost/ internal")
-		f.wantApps("shop", "blog")
+		f.wantForwardedApps("shop", "blog")
 
 		f.wantNudge(f.a, func() { f.must(f.uploadCertificate(host)) })
-		_, pairs := f.fetch(f.a)
+		_, pairs := f.fetchRoutes(f.a)
 		f.wantEqual("number of certificates", len(pairs), 1)
-		d, _ := f.fetch(f.b)
+		d, _ := f.fetchRoutes(f.b)
 		f.wantEqual("document without ingress", d,
 			api.RoutesDocument{Cursor: before, Routes: []api.AppRoute{}, Mesh: &api.MeshRoutes{}})
 
 		f.wantNudge(f.a, func() { f.a.PutMesh(t, siteGateway) })
 		f.wantRoutes("shop shop.example.com/ custom", "wiki wiki.localhost/ internal")
-		f.wantApps("shop", "")
+		f.wantForwardedApps("shop", "")
 		f.must(nil, f.Store.View(f.ctx, func(tx *store.Tx) error {
 			counted, err := ingress.AppsByHost(tx, f.a.ID)
 			f.wantEqual("hosts of the gateway", counted,
@@ -104,22 +106,22 @@ func TestGatewayGetsTheRoutesOfItsNodes(t *testing.T) {
 			return errors.Join(err, otherErr)
 		}))
 		before = f.cursor(f.a)
-		f.wantContains("warnings", f.install("news", "c", api.Route{Host: "news.localhost"}), "no gateway serves c")
+		f.wantContains("warnings", f.deployAndSucceed("news", "c", api.Route{Host: "news.localhost"}), "no gateway serves c")
 		f.wantEqual("cursor after a deploy at another site", f.cursor(f.a), before)
 
 		f.wantNudge(f.a, func() { f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "b"})) })
 		f.wantRoutes("wiki wiki.localhost/ internal")
-		f.wantApps("", "")
+		f.wantForwardedApps("", "")
 	})
 }
 
-func TestMeshSettingsChangeTheDocument(t *testing.T) {
+func TestMeshSettingsChangeRoutesDocument(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		mesh := func(a *servertest.Agent) *api.MeshRoutes { d, _ := f.fetch(a); return d.Mesh }
+		mesh := func(a *servertest.Agent) *api.MeshRoutes { d, _ := f.fetchRoutes(a); return d.Mesh }
 		f.wantNudge(f.b, func() { f.b.PutMesh(t, memberSettings) })
 		f.wantEqual("mesh node", mesh(f.b), &api.MeshRoutes{})
 		f.wantEqual("other node", mesh(f.a), (*api.MeshRoutes)(nil))
-		f.wantContains("warnings", f.install("shop", "b", rootRoute), "no gateway serves b")
+		f.wantContains("warnings", f.deployAndSucceed("shop", "b", rootRoute), "no gateway serves b")
 		f.wantRoutes()
 		f.wantNudge(f.a, func() { f.a.PutMesh(t, gatewaySettings) })
 		f.wantRoutes("shop shop.example.com/ acme")
@@ -129,9 +131,9 @@ func TestMeshSettingsChangeTheDocument(t *testing.T) {
 		f.wantNudge(f.b, func() { f.b.PutMesh(t, api.MeshSettings{}) })
 		f.wantEqual("disabled", mesh(f.b), (*api.MeshRoutes)(nil))
 		f.wantRoutes()
-		f.install("blog", "b", api.Route{Host: "blog.localhost"})
+		f.deployAndSucceed("blog", "b", api.Route{Host: "blog.localhost"})
 		f.wantNudge(f.a, func() { f.b.PutMesh(t, memberSettings) })
-		f.wantNudge(f.a, func() { f.install("blog", "b") })
+		f.wantNudge(f.a, func() { f.deployAndSucceed("blog", "b") })
 		f.wantRoutes("shop shop.example.com/ acme")
 
 		f.b.PutIngress(t, ingressOn)
@@ -146,13 +148,13 @@ func TestGatewayRoutesAreStable(t *testing.T) {
 	eachMesh(t, func(_ *testing.T, f *fixture) {
 		// The apps disagree about the host's TLS mode, so their order matters.
 		blog := api.Route{Host: host, Path: "/blog", TLS: api.TLSInternal}
-		f.install("blog", "b", api.Route{Host: host, Path: "/blog"})
-		f.install("shop", "b", rootRoute)
-		f.install("blog", "b", blog)
+		f.deployAndSucceed("blog", "b", api.Route{Host: host, Path: "/blog"})
+		f.deployAndSucceed("shop", "b", rootRoute)
+		f.deployAndSucceed("blog", "b", blog)
 		f.wantRoutes("shop shop.example.com/ internal", "blog shop.example.com/blog internal")
-		d, _ := f.fetch(f.a)
+		d, _ := f.fetchRoutes(f.a)
 
-		f.install("shop", "b", rootRoute)
+		f.deployAndSucceed("shop", "b", rootRoute)
 		f.wantEqual("cursor after a rollout", f.cursor(f.a), d.Cursor)
 		for _, nodeName := range []string{"c", "a", "", "c"} {
 			f.deploy("shop", nodeName, rootRoute)
@@ -160,18 +162,18 @@ func TestGatewayRoutesAreStable(t *testing.T) {
 			f.deploy("blog", nodeName, blog)
 			f.converge(d.Routes)
 		}
-		f.wantApps("", "blog shop")
+		f.wantForwardedApps("", "blog shop")
 	})
 }
 
-func TestGatewayUsesChangedRoutesOnceTheyRun(t *testing.T) {
+func TestGatewayUsesChangedRoutesAfterDeploySucceeds(t *testing.T) {
 	eachMesh(t, func(_ *testing.T, f *fixture) {
-		port := func() int { d, _ := f.fetch(f.a); return d.Routes[0].Port }
-		f.install("shop", "", api.Route{Host: host, Port: 81})
+		port := func() int { d, _ := f.fetchRoutes(f.a); return d.Routes[0].Port }
+		f.deployAndSucceed("shop", "", api.Route{Host: host, Port: 81})
 		failing := f.deploy("shop", "", api.Route{Host: host, Port: 82}, api.Route{Host: "www." + host})
 		f.wantRoutes("shop shop.example.com/ acme", "shop www.shop.example.com/ acme")
 		f.wantEqual("port during the deploy", port(), 81)
-		f.wantNudge(f.a, func() { f.finish(failing, api.OutcomeFailed) })
+		f.wantNudge(f.a, func() { f.finishDeploy(failing, api.OutcomeFailed) })
 		f.wantRoutes("shop shop.example.com/ acme")
 
 		for _, want := range []int{83, 81} {
@@ -189,7 +191,7 @@ func TestListRoutesShowsGatewayStatus(t *testing.T) {
 	eachMesh(t, func(t *testing.T, f *fixture) {
 		check := func(nodeName, want string) api.RouteSummary {
 			t.Helper()
-			r := f.list(api.ListRoutesRequest{Node: nodeName})[0]
+			r := f.listRoutes(api.ListRoutesRequest{Node: nodeName})[0]
 			got := fmt.Sprintf("%s %d/%d, %d gateways: %s.", r.State, r.ActiveNodes, r.Nodes, r.Gateways, r.Message)
 			f.wantContains("status", got, want)
 			return r
@@ -199,10 +201,10 @@ func TestListRoutesShowsGatewayStatus(t *testing.T) {
 			r.Routes[0].Upstreams = upstreams
 			f.a.ReportIngress(t, r)
 		}
-		f.install("shop", "a", plainRoute)
+		f.deployAndSucceed("shop", "a", plainRoute)
 		report(1, "")
 		check("", "active 1/1, 0 gateways: .")
-		f.install("shop", "", plainRoute)
+		f.deployAndSucceed("shop", "", plainRoute)
 		report(1, "node "+f.b.ID+" is unreachable")
 		check("", "active 1/1, 1 gateways: a: node b is unreachable.")
 		report(2, "")
@@ -224,25 +226,25 @@ func TestListRoutesShowsGatewayStatus(t *testing.T) {
 func TestGatewayDropsRoutesThatOnlyAnOfflineNodeHas(t *testing.T) {
 	eachMesh(t, func(_ *testing.T, f *fixture) {
 		sweep := func() { f.must(nil, f.Ingress.SweepGateways(f.ctx)) }
-		f.install("shop", "b", rootRoute, api.Route{Host: "admin.example.com"})
+		f.deployAndSucceed("shop", "b", rootRoute, api.Route{Host: "admin.example.com"})
 		sweep()
 		before := f.cursor(f.a)
 		sweep()
 		f.wantEqual("cursor after a sweep without changes", f.cursor(f.a), before)
 
 		// The app moves and releases a route, but b never confirms the removal.
-		f.install("shop", "c", rootRoute)
+		f.deployAndSucceed("shop", "c", rootRoute)
 		sweep()
 		f.wantRoutes("shop admin.example.com/ acme", "shop shop.example.com/ acme")
 		f.setOfflineExcept(f.a, f.c)
 		f.wantNudge(f.a, sweep)
 		f.wantRoutes("shop shop.example.com/ acme")
-		f.wantApps("shop", "shop")
+		f.wantForwardedApps("shop", "shop")
 	})
 }
 
-// revive makes a node report an ended deployment as running.
-func (f *fixture) revive(a *servertest.Agent, d api.Deployment) {
+// reportAsRunning makes a node report an ended deployment as running.
+func (f *fixture) reportAsRunning(a *servertest.Agent, d api.Deployment) {
 	f.t.Helper()
 	f.must(f.Apps.Report(a.Context(f.t.Context()), api.Report{UnexpectedDeployments: []api.UnexpectedDeployment{{
 		App: d.App, DeploymentReport: api.DeploymentReport{DeploymentID: d.ID, State: api.DeploymentRunning},
@@ -255,11 +257,11 @@ func TestNodeCannotTakeBackAReleasedHost(t *testing.T) {
 	eachMesh(t, func(t *testing.T, f *fixture) {
 		login := api.Route{Host: "login.example.com", TLS: api.TLSNone}
 		first := f.deploy("blog", "b", login)
-		f.finish(first, api.OutcomeSucceeded)
-		f.install("blog", "b")
-		f.install("shop", "c", api.Route{Host: "*.example.com", TLS: api.TLSNone})
+		f.finishDeploy(first, api.OutcomeSucceeded)
+		f.deployAndSucceed("blog", "b")
+		f.deployAndSucceed("shop", "c", api.Route{Host: "*.example.com", TLS: api.TLSNone})
 
-		f.revive(f.b, first.Items[0])
+		f.reportAsRunning(f.b, first.Items[0])
 		f.wantRoutes("shop *.example.com/ none")
 		f.must(f.plan("shop", "c", login))
 		f.ctx = servertest.Operator(t, api.ScopeDeploy, "blog")
@@ -271,10 +273,10 @@ func TestNodeCannotTakeBackACertificate(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.must(f.uploadCertificate(host))
 		first := f.deploy("shop", "a", customCertRoute)
-		f.finish(first, api.OutcomeSucceeded)
-		f.install("shop", "a")
-		f.revive(f.a, first.Items[0])
-		_, pairs := f.fetch(f.a)
+		f.finishDeploy(first, api.OutcomeSucceeded)
+		f.deployAndSucceed("shop", "a")
+		f.reportAsRunning(f.a, first.Items[0])
+		_, pairs := f.fetchRoutes(f.a)
 		f.wantEqual("private keys", len(pairs), 0)
 	})
 }
@@ -282,19 +284,19 @@ func TestNodeCannotTakeBackACertificate(t *testing.T) {
 func TestNodeCannotTakeBackAnAppThatMoved(t *testing.T) {
 	eachMesh(t, func(t *testing.T, f *fixture) {
 		first := f.deploy("shop", "b", rootRoute)
-		f.finish(first, api.OutcomeSucceeded)
+		f.finishDeploy(first, api.OutcomeSucceeded)
 		// A node on which the app is still placed may revert to an earlier deployment.
-		f.install("shop", "b", rootRoute)
-		f.revive(f.b, first.Items[0])
-		f.wantApps("shop", "")
+		f.deployAndSucceed("shop", "b", rootRoute)
+		f.reportAsRunning(f.b, first.Items[0])
+		f.wantForwardedApps("shop", "")
 
-		d, _ := f.fetch(f.a)
+		d, _ := f.fetchRoutes(f.a)
 		f.deploy("shop", "c", rootRoute)
 		f.converge(d.Routes)
-		f.revive(f.b, first.Items[0])
-		f.wantApps("", "shop")
+		f.reportAsRunning(f.b, first.Items[0])
+		f.wantForwardedApps("", "shop")
 		f.deploy("shop", "b", rootRoute)
-		f.wantApps("shop", "shop")
+		f.wantForwardedApps("shop", "shop")
 	})
 }
 
@@ -316,9 +318,9 @@ func TestGatewaySizeLimit(t *testing.T) {
 
 	// The controller places apps without checking the size.
 	f.Exec(t, `UPDATE deployments SET node_id = $1 WHERE node_id = $2`, f.b.ID, f.c.ID)
-	d, _ := f.fetch(f.a)
+	d, _ := f.fetchRoutes(f.a)
 	f.wantEqual("number of routes", len(d.Routes), 4*680)
 	f.wantEqual("number of apps on b", len(d.Mesh.Apps[f.b.ID]), 2)
-	f.wantContains("route of the largest app", f.list(api.ListRoutesRequest{App: strings.Repeat("z", 40)})[0],
+	f.wantContains("route of the largest app", f.listRoutes(api.ListRoutesRequest{App: strings.Repeat("z", 40)})[0],
 		"failed a: the gateway has too many routes")
 }

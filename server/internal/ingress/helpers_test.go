@@ -111,7 +111,8 @@ func (f *fixture) deploy(app, nodeName string, routes ...api.Route) api.DeployAp
 	return res
 }
 
-func (f *fixture) finish(res api.DeployAppResponse, outcome api.Outcome) {
+// finishDeploy makes each node report the given outcome of its deploy command.
+func (f *fixture) finishDeploy(res api.DeployAppResponse, outcome api.Outcome) {
 	f.t.Helper()
 	for _, d := range res.Items {
 		f.runCommand(d.Node, d.CommandID, outcome)
@@ -127,11 +128,12 @@ func (f *fixture) runCommand(nodeName, id string, outcome api.Outcome) {
 	agent.Run(f.t, id, api.Result{Status: outcome, Output: json.RawMessage(output)})
 }
 
-// install deploys an app successfully and returns the warnings.
-func (f *fixture) install(app, nodeName string, routes ...api.Route) []string {
+// deployAndSucceed deploys an app to a node, reports the deploy as successful, and
+// returns the deploy's warnings.
+func (f *fixture) deployAndSucceed(app, nodeName string, routes ...api.Route) []string {
 	f.t.Helper()
 	res := f.deploy(app, nodeName, routes...)
-	f.finish(res, api.OutcomeSucceeded)
+	f.finishDeploy(res, api.OutcomeSucceeded)
 	return res.Warnings
 }
 
@@ -139,8 +141,8 @@ func (f *fixture) uploadCertificate(hosts ...string) (api.Certificate, error) {
 	return f.Ingress.PutCertificate(f.ctx, servertest.Certificate(f.t, f.Clock.Now(), hosts...))
 }
 
-// fetch verifies and decrypts a node's routes document.
-func (f *fixture) fetch(a *servertest.Agent) (d api.RoutesDocument, pairs []api.KeyPair) {
+// fetchRoutes fetches, verifies and decrypts a node's routes document.
+func (f *fixture) fetchRoutes(a *servertest.Agent) (d api.RoutesDocument, pairs []api.KeyPair) {
 	f.t.Helper()
 	e, err := f.Ingress.Fetch(a.Context(f.t.Context()), api.DocumentRequest{})
 	f.must(e, err)
@@ -162,7 +164,7 @@ func (f *fixture) fetch(a *servertest.Agent) (d api.RoutesDocument, pairs []api.
 func (f *fixture) wantRoutes(want ...string) {
 	f.t.Helper()
 	var got []string
-	d, _ := f.fetch(f.a)
+	d, _ := f.fetchRoutes(f.a)
 	for _, r := range d.Routes {
 		got = append(got, fmt.Sprint(r.App, " ", r.Key(), " ", r.TLS))
 	}
@@ -185,14 +187,14 @@ func (f *fixture) wantNudge(a *servertest.Agent, change func()) {
 	}
 }
 
-func (f *fixture) list(req api.ListRoutesRequest) []api.RouteSummary {
+func (f *fixture) listRoutes(req api.ListRoutesRequest) []api.RouteSummary {
 	f.t.Helper()
 	page, err := f.Ingress.ListRoutes(f.ctx, req)
 	f.must(page, err)
 	return page.Items
 }
 
-func (f *fixture) get(a *servertest.Agent) api.NodeIngress {
+func (f *fixture) getIngress(a *servertest.Agent) api.NodeIngress {
 	f.t.Helper()
 	res, err := f.Ingress.Get(f.ctx, api.NodeRequest{Node: a.Name})
 	f.must(res, err)

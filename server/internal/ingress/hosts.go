@@ -7,8 +7,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// AppsByHost maps each host that a node serves to the names of the apps that have
-// routes for the host. For a gateway, that includes the apps on its served nodes.
+// AppsByHost maps each hostname that a node serves to the names of the apps that have
+// routes for that hostname. If the node is a mesh gateway, the result includes the apps
+// on the nodes that it forwards requests to.
 // The result is empty unless the node has ingress enabled.
 func AppsByHost(tx *store.Tx, nodeID string) (map[string][]string, error) {
 	rows, err := tx.Query(`

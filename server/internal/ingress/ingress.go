@@ -4,8 +4,8 @@
 //
 // Routes are part of a revision. The owner of a route and the nodes that serve it
 // are derived from rollouts and deployments, so ownership never has to be released
-// explicitly. A mesh gateway also gets the routes of the nodes that it serves,
-// which package mesh determines.
+// explicitly. A mesh gateway also gets the routes of the nodes that it forwards
+// traffic to. Package mesh determines which nodes those are.
 package ingress
 
 import (
@@ -43,7 +43,7 @@ type Service struct {
 	cfg Config
 
 	sweepMu      sync.Mutex
-	sweptDigests map[string]string // digests of the gateways' tables at the last sweep, by node ID
+	sweptDigests map[string]string // node ID of a mesh gateway -> digest of its routing table at the last sweep
 }
 
 // New returns a Service.
@@ -54,7 +54,7 @@ type proxy struct {
 	nodeID, node string
 	offline      bool
 	settings     api.IngressSettings
-	reported     *api.IngressSettings // nil if there is no report since the last restore
+	reported     *api.IngressSettings // settings in the last report; nil if none since the server was last restored
 }
 
 // settingsApplied reports whether the node's last report is for its current settings.
@@ -123,7 +123,8 @@ func (s *Service) describe(tx *store.Tx, ref string) (res api.NodeIngress, err e
 		Node: n.Name, Settings: p.settings, Applied: p.settingsApplied(),
 		Proxy: report.Proxy, InternalCA: report.InternalCA,
 	}
-	// The health in heartbeats is not used, because it may be for other settings.
+	// Use the proxy health from the ingress report. The health in heartbeats may
+	// describe the proxy under different settings than the current ones.
 	if res.Applied && p.settings.Enabled && n.Presence != api.Offline {
 		res.Health = report.Health
 	}

@@ -39,12 +39,12 @@ func TestNodeRequirements(t *testing.T) {
 
 func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.wantEqual("unconfigured", f.get(f.b), api.NodeIngress{Node: "b", Applied: true})
-		f.wantEqual("unreported", f.get(f.a), api.NodeIngress{Node: "a", Settings: ingressOn})
+		f.wantEqual("unconfigured", f.getIngress(f.b), api.NodeIngress{Node: "b", Applied: true})
+		f.wantEqual("unreported", f.getIngress(f.a), api.NodeIngress{Node: "a", Settings: ingressOn})
 		busy := &api.IngressHealth{Reason: api.IngressPortInUse, Message: "port 80 is in use"}
 		f.a.ReportIngress(t, api.IngressReport{Settings: ingressOn, Health: busy})
 		f.a.Heartbeat(t, api.HeartbeatRequest{Health: &api.Health{Ingress: busy}})
-		f.wantEqual("failed", f.get(f.a), api.NodeIngress{Node: "a", Settings: ingressOn, Applied: true, Health: busy})
+		f.wantEqual("failed", f.getIngress(f.a), api.NodeIngress{Node: "a", Settings: ingressOn, Applied: true, Health: busy})
 		c := servertest.Condition(t, f.Node(t, "a"), api.ConditionIngress)
 		f.wantContains("condition", c, "False PortInUse port 80 is in use")
 		f.wantEqual("conditions without ingress", len(f.Node(t, "b").Conditions), len(f.Node(t, "a").Conditions)-1)
@@ -52,9 +52,9 @@ func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 		fixed := api.IngressSettings{Enabled: true, HTTPAddress: ":8080"}
 		f.wantEqual("changed", f.a.PutIngress(t, fixed), api.NodeIngress{Node: "a", Settings: fixed})
 		f.a.ReportIngress(t, api.IngressReport{Settings: fixed, Health: servingHealth})
-		f.wantEqual("health", f.get(f.a).Health, servingHealth)
+		f.wantEqual("health", f.getIngress(f.a).Health, servingHealth)
 		f.setOfflineExcept()
-		f.wantEqual("offline", f.get(f.a), api.NodeIngress{Node: "a", Settings: fixed, Applied: true})
+		f.wantEqual("offline", f.getIngress(f.a), api.NodeIngress{Node: "a", Settings: fixed, Applied: true})
 	})
 }
 
@@ -64,22 +64,23 @@ func TestNodeIsNotifiedWhenRoutesChange(t *testing.T) {
 		f.wantNudge(f.a, func() { res = f.deploy("shop", "", rootRoute) })
 		f.wantContains("warnings", res.Warnings, "`beckon node set b --ingress`")
 		before := f.cursor(f.a)
-		f.finish(res, api.OutcomeSucceeded)
-		f.install("shop", "", rootRoute)
-		f.install("worker", "")
+		f.finishDeploy(res, api.OutcomeSucceeded)
+		f.deployAndSucceed("shop", "", rootRoute)
+		f.deployAndSucceed("worker", "")
 		f.wantEqual("cursor after deploys that change no route", f.cursor(f.a), before)
 		f.wantEqual("cursor without ingress", f.b.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Routes, (*int64)(nil))
 
 		f.wantNudge(f.a, func() { res = f.deploy("shop", "a", api.Route{Host: "new.localhost"}) })
 		f.wantRoutes("shop shop.example.com/ acme", "shop new.localhost/ internal")
-		f.wantNudge(f.a, func() { f.finish(res, api.OutcomeSucceeded) })
+		f.wantNudge(f.a, func() { f.finishDeploy(res, api.OutcomeSucceeded) })
 		f.wantRoutes("shop new.localhost/ internal")
 		f.wantNudge(f.a, func() { f.a.PutIngress(t, api.IngressSettings{}) })
 		f.wantRoutes()
 	})
 }
 
-// deployLarge deploys an app with n routes of more than 300 bytes each.
+// deployLarge deploys an app with n routes of more than 300 bytes each. The app's
+// name is letter repeated 40 times.
 func (f *fixture) deployLarge(letter, nodeName string, n int) error {
 	name := strings.Repeat(letter, 40)
 	routes := make([]api.Route, n)
@@ -89,14 +90,14 @@ func (f *fixture) deployLarge(letter, nodeName string, n int) error {
 	return errorOf(f.tryDeploy(name, nodeName, routes...))
 }
 
-func TestDocumentSizeLimit(t *testing.T) {
+func TestOversizedRoutingTableIsRejected(t *testing.T) {
 	t.Parallel()
 	f := &fixture{Fleet: servertest.New(t, servertest.SQLite(t)), t: t, ctx: servertest.Admin(t)}
 	f.a = f.Join(t, "a")
 	f.a.PutIngress(t, ingressOn)
 	deploy := func(letter string) error { return f.deployLarge(letter, "a", api.MaxAppRoutes) }
 	f.must(nil, errors.Join(deploy("x"), deploy("y")))
-	d, _ := f.fetch(f.a)
+	d, _ := f.fetchRoutes(f.a)
 	f.wantEqual("number of routes", len(d.Routes), 2*api.MaxAppRoutes)
 	f.wantError(deploy("z"), api.TooLarge, "3000 routes")
 
@@ -114,7 +115,7 @@ func TestCertificateLifecycle(t *testing.T) {
 		f.must(f.uploadCertificate(host))
 		f.wantError(errorOf(f.plan("shop", "a", wildcard)), api.Invalid, "does not cover")
 		f.must(f.uploadCertificate(wildcard.Host))
-		f.install("shop", "a", customCertRoute, wildcard)
+		f.deployAndSucceed("shop", "a", customCertRoute, wildcard)
 
 		now := f.Clock.Now()
 		renewed, mismatched := servertest.Certificate(t, now, wildcard.Host), servertest.Certificate(t, now, host)
@@ -130,10 +131,10 @@ func TestCertificateLifecycle(t *testing.T) {
 		}
 		before := f.cursor(f.b)
 		f.wantNudge(f.a, func() { f.must(f.Ingress.PutCertificate(f.ctx, renewed)) })
-		_, pairs := f.fetch(f.a)
+		_, pairs := f.fetchRoutes(f.a)
 		f.wantEqual("certificates", pairs,
 			[]api.KeyPair{{Name: "site", Certificate: renewed.Certificate, PrivateKey: renewed.PrivateKey}})
-		other, _ := f.fetch(f.b)
+		other, _ := f.fetchRoutes(f.b)
 		f.wantEqual("other document", other,
 			api.RoutesDocument{Cursor: before, Settings: ingressOn, Routes: []api.AppRoute{}})
 
@@ -142,7 +143,7 @@ func TestCertificateLifecycle(t *testing.T) {
 		f.wantEqual("apps", page.Items[0].Apps, []string{"shop"})
 		remove := api.DeleteCertificateRequest{Name: "site"}
 		f.wantError(errorOf(f.Ingress.DeleteCertificate(f.ctx, remove)), api.CertificateInUse, "shop")
-		f.install("shop", "a", rootRoute)
+		f.deployAndSucceed("shop", "a", rootRoute)
 		f.must(f.Ingress.DeleteCertificate(f.ctx, remove))
 		f.wantEqual("stored keys", f.Count(t, `FROM vault WHERE id LIKE 'certificate/%'`), 0)
 		f.wantError(errorOf(f.Apps.Rollback(f.ctx, api.RollbackAppRequest{App: "shop"})), api.Invalid, "does not exist")
@@ -151,16 +152,16 @@ func TestCertificateLifecycle(t *testing.T) {
 
 func TestRestorePausesIngressChanges(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.install("shop", "a", rootRoute)
+		f.deployAndSucceed("shop", "a", rootRoute)
 		f.a.ReportIngress(t, reportOf(api.RouteActive, ""))
 		before := f.cursor(f.a)
 		f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {
 			return errors.Join(fleetpause.Set(tx), controller.PauseAfterRestore(tx))
 		}))
-		f.wantEqual("restored", f.get(f.a), api.NodeIngress{Node: "a", Settings: ingressOn, Paused: true})
-		f.wantEqual("restored route", f.list(api.ListRoutesRequest{})[0].State, api.RoutePending)
+		f.wantEqual("restored", f.getIngress(f.a), api.NodeIngress{Node: "a", Settings: ingressOn, Paused: true})
+		f.wantEqual("restored route", f.listRoutes(api.ListRoutesRequest{})[0].State, api.RoutePending)
 		for a, before := range map[*servertest.Agent]int64{f.a: before, f.b: 0} {
-			if d, _ := f.fetch(a); !d.Paused || d.Cursor <= before {
+			if d, _ := f.fetchRoutes(a); !d.Paused || d.Cursor <= before {
 				t.Errorf("document of %s = %+v, want it paused with a cursor after %d", a.Name, d, before)
 			}
 			a.ReportIngress(t, api.IngressReport{Settings: ingressOn}) // b enabled ingress after the backup
@@ -175,7 +176,7 @@ func TestRestorePausesIngressChanges(t *testing.T) {
 		}
 
 		f.wantNudge(f.b, func() { f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{})) })
-		d, _ := f.fetch(f.b)
+		d, _ := f.fetchRoutes(f.b)
 		f.wantEqual("paused after resuming", d.Paused, false)
 	})
 }

@@ -101,7 +101,7 @@ func nodeSummaries(tx *store.Tx, ref string) ([]api.RouteSummary, error) {
 // combinedStatus is the combined status of a route on its nodes.
 type combinedStatus struct {
 	routeStatus
-	nodes, active, gateways int
+	nodes, active, gateways int // nodes that have the route, on which it is active, and that forward it
 	certificate             *api.CertificateStatus
 	settings                api.IngressSettings // of the first node; gateways come first
 	route                   api.AppRoute        // the version deployed on the first node
@@ -143,8 +143,9 @@ func queryStatus(tx *store.Tx, condition string, args ...any) (map[string]combin
 	return all, rows.Err()
 }
 
-// addStatus adds the status of one node's routes to all. The routes of omittedApps
-// were not sent to the node.
+// addStatus merges the status of one node's routes into all, which is keyed by
+// statusKey. omittedApps names the apps whose routes were not sent to the node
+// because its routing table was too large.
 func addStatus(all map[string]combinedStatus, p proxy, r report, t *table, omittedApps map[string]bool, now time.Time) {
 	for _, route := range t.routes {
 		onNode := r.routeStatus(p, t, route, now)

@@ -17,7 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxNameBytes limits issuers, host names and proxy versions, in bytes.
+// maxNameBytes limits the length of certificate issuers, host names and the version of
+// the reverse proxy.
 const maxNameBytes = 255
 
 // The states that a node may report, from best to worst.
@@ -53,7 +54,7 @@ func getReport(tx *store.Tx, nodeID string) (r report, err error) {
 // Report implements [api.PostIngressReport].
 func (s *Service) Report(ctx context.Context, req api.IngressReport) (res api.IngressReportResponse, err error) {
 	nodeID := auth.CallerFrom(ctx).Node
-	var t *table // a gateway's table takes too long to read in a write transaction
+	var t *table // a mesh gateway's routing table is too slow to read in a write transaction
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		t, err = getTable(tx, nodeID)
 		return err
@@ -87,7 +88,8 @@ func (s *Service) Report(ctx context.Context, req api.IngressReport) (res api.In
 	})
 }
 
-// newReport sanitizes a request. It retains only the status of the routes in t.
+// newReport sanitizes a request. It ignores the status of routes and certificates that
+// are not in the node's routing table t.
 func newReport(req api.IngressReport, t *table) (r report) {
 	if !req.Settings.Enabled {
 		return r
@@ -188,8 +190,8 @@ func (r report) eventsSince(previous report, routes []api.AppRoute) (events []ap
 	return events
 }
 
-// recordEvents records the first event of each kind and app, with a count of the
-// others.
+// recordEvents records only the first event for each combination of kind and app, and
+// appends the number of omitted events to its message.
 func recordEvents(tx *store.Tx, nodeID string, events []api.Event) error {
 	counts := map[[2]string]int{}
 	for _, e := range events {

@@ -14,11 +14,11 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		check := func(nodeName, want string) api.RouteSummary {
 			t.Helper()
-			r := f.list(api.ListRoutesRequest{Node: nodeName})[0]
+			r := f.listRoutes(api.ListRoutesRequest{Node: nodeName})[0]
 			f.wantContains("status", fmt.Sprintf("%s %d/%d: %s.", r.State, r.ActiveNodes, r.Nodes, r.Message), want)
 			return r
 		}
-		f.install("shop", "", rootRoute)
+		f.deployAndSucceed("shop", "", rootRoute)
 		f.wantEqual("URL", check("", "pending 0/1: waiting for node a").URL, "https://"+host)
 		check("b", "pending 0/0: ingress is not enabled")
 		f.b.PutIngress(t, api.IngressSettings{Enabled: true, HTTPSAddress: ":8443"})
@@ -43,10 +43,10 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 
 func TestNodeReportsAreSanitized(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.install("shop", "a", rootRoute)
+		f.deployAndSucceed("shop", "a", rootRoute)
 		f.b.PutIngress(t, ingressOn)
-		f.install("blog", "b", api.Route{Host: "blog.example.com"})
-		list := func() api.RouteSummary { return f.list(api.ListRoutesRequest{App: "shop"})[0] }
+		f.deployAndSucceed("blog", "b", api.Route{Host: "blog.example.com"})
+		list := func() api.RouteSummary { return f.listRoutes(api.ListRoutesRequest{App: "shop"})[0] }
 		before, hostile := list(), "\x1b[2Ja\x00\r\nb"+strings.Repeat("x", 5000)
 		report := reportOf(api.RouteFailed, hostile, api.CertificateStatus{
 			Host: host, State: api.CertFailed, Error: hostile,
@@ -63,19 +63,19 @@ func TestNodeReportsAreSanitized(t *testing.T) {
 		f.wantEqual("message", list().Message, "a: "+want)
 		f.wantEqual("certificate", *list().CertificateStatus,
 			api.CertificateStatus{Host: host, State: api.CertFailed, Error: want})
-		f.wantEqual("invalid CA", f.get(f.a).InternalCA, "")
+		f.wantEqual("invalid CA", f.getIngress(f.a).InternalCA, "")
 
 		ca := servertest.Certificate(t, f.Clock.Now()).Certificate
 		report.InternalCA = ca + hostile
 		f.a.ReportIngress(t, report)
-		f.wantEqual("CA", f.get(f.a).InternalCA, ca)
+		f.wantEqual("CA", f.getIngress(f.a).InternalCA, ca)
 	})
 }
 
-func TestOnlyNotableChangesAreEvents(t *testing.T) {
+func TestOnlyFailuresAndIssuedCertificatesRecordEvents(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		hosts := []string{host, "www.example.com", "shop.localhost"}
-		f.install("shop", "a", rootRoute, api.Route{Host: hosts[1]}, api.Route{Host: hosts[2]})
+		f.deployAndSucceed("shop", "a", rootRoute, api.Route{Host: hosts[1]}, api.Route{Host: hosts[2]})
 		f.Exec(t, `DELETE FROM events`)
 		for _, c := range []api.CertificateStatus{
 			{State: api.CertPending},
@@ -106,13 +106,13 @@ func TestOnlyNotableChangesAreEvents(t *testing.T) {
 	})
 }
 
-func TestListRoutesShowsWhatIsServed(t *testing.T) {
+func TestListRoutesShowsAppliedNotDesiredState(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		list := func() api.RouteSummary { return f.list(api.ListRoutesRequest{})[0] }
-		f.install("shop", "a", api.Route{Host: host, Port: 81})
+		list := func() api.RouteSummary { return f.listRoutes(api.ListRoutesRequest{})[0] }
+		f.deployAndSucceed("shop", "a", api.Route{Host: host, Port: 81})
 		change := f.deploy("shop", "a", api.Route{Host: host, Port: 82})
 		f.wantEqual("port during the deploy", list().Port, 81)
-		f.finish(change, api.OutcomeSucceeded)
+		f.finishDeploy(change, api.OutcomeSucceeded)
 		f.wantEqual("port after the deploy", list().Port, 82)
 
 		for state, want := range map[api.CertificateState]api.RouteState{

@@ -9,15 +9,15 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// ResetAfterRestore marks all reports as out of date and makes the nodes report
-// again. That includes nodes without ingress, which may have enabled it after the
-// backup.
+// ResetAfterRestore discards the ingress settings that nodes have reported, and makes
+// all nodes report again. That includes nodes whose stored settings disable ingress,
+// because it may have been enabled after the backup was taken.
 func ResetAfterRestore(tx *store.Tx) error {
 	tx.InvalidateCache()
 	if _, err := tx.Exec(`UPDATE node_ingress SET reported_settings = ''`); err != nil {
 		return fmt.Errorf("reset ingress reports: %w", err)
 	}
-	_, err := node.Routes.BumpCursors(tx, `TRUE`)
+	_, err := node.Routes.BumpCursorsWhere(tx, `TRUE`)
 	return err
 }
 

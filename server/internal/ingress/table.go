@@ -24,36 +24,42 @@ const maxTableBytes = api.MaxBody - 128<<10
 // maxAppBytes limits the size of one app's routes on a gateway, which serves many apps.
 const maxAppBytes = maxTableBytes / 4
 
+// gatewaySizeRemedy is the advice in errors about a gateway whose routing table is too
+// large.
 const gatewaySizeRemedy = "divide the nodes among several gateways with gateway labels"
 
 // table is the routing table of one node.
 type table struct {
-	routes       []api.AppRoute // one per host and path; routes of a host share TLS settings
-	certificates []string       // names, including those that only overridden routes use
+	routes []api.AppRoute // one per host and path; routes of a host share TLS settings
+	// certificates holds the names of the uploaded certificates that the node's routes
+	// refer to, including routes that lost a conflict and are not in routes.
+	certificates []string
 
-	// These are nil unless the node is a gateway.
-	gateway  *gateway
-	appNodes map[string]map[string]bool // IDs of the served nodes that have each app
+	// gateway is nil unless the node is a mesh gateway.
+	gateway *gateway
+	// appNodes maps an app's name to the set of IDs of the nodes that it is deployed to,
+	// among the gateway and the nodes behind it. It is nil unless the node is a gateway.
+	appNodes map[string]map[string]bool
 }
 
 // newTable merges routes. Where they conflict, the first one wins.
 func newTable(routes []api.AppRoute) *table {
 	t := &table{routes: []api.AppRoute{}}
-	keys, hosts, names := map[string]bool{}, map[string]api.Route{}, map[string]bool{}
+	seenRoutes, routeByHost, certificateNames := map[string]bool{}, map[string]api.Route{}, map[string]bool{}
 	for _, r := range routes {
 		if r.Certificate != "" {
-			names[r.Certificate] = true
+			certificateNames[r.Certificate] = true
 		}
-		if keys[r.Key()] {
+		if seenRoutes[r.Key()] {
 			continue
 		}
-		if first, ok := hosts[r.Host]; ok {
+		if first, ok := routeByHost[r.Host]; ok {
 			r.TLS, r.Certificate = first.TLS, first.Certificate
 		}
-		keys[r.Key()], hosts[r.Host] = true, r.Route
+		seenRoutes[r.Key()], routeByHost[r.Host] = true, r.Route
 		t.routes = append(t.routes, r)
 	}
-	t.certificates = slices.Sorted(maps.Keys(names))
+	t.certificates = slices.Sorted(maps.Keys(certificateNames))
 	return t
 }
 
@@ -116,9 +122,9 @@ const (
 		FROM nodes n JOIN deployments d ON d.node_id = n.id JOIN revisions r ON r.id = d.revision_id
 		WHERE n.status = 'active' AND r.routes_digest <> '' AND ` + deployment.IsAssigned
 	isUnfinished = `(d.state IN ('waiting', 'starting'))`
-	// byPrecedence decides between deployments on a node that have the same route.
-	// Unfinished deploys come last. Otherwise the newest deployment wins,
-	// because its app was the last to own the route.
+	// byPrecedence sorts a node's deployments so that, if several have the same route,
+	// the one that gets the route comes first. Unfinished deploys come last. Otherwise
+	// the newest deployment wins, because its app was the last to own the route.
 	byPrecedence = ` ORDER BY ` + isUnfinished + `, d.id DESC`
 )
 

@@ -28,8 +28,8 @@ func New(st *store.Store) *Service { return &Service{store: st} }
 type inventory struct {
 	nodeID string
 	status api.NodeStatus
-	scope  api.InventoryScope
-	report report
+	scope  api.InventoryScope // which resources are collected
+	report report             // collector status that the agent last reported
 
 	visible *snapshot // live or frozen; nil until the first commit
 	hidden  *snapshot // uploading or discarded; may be nil

@@ -16,8 +16,9 @@ const listQuery = `
 	WHERE snapshot_id = $1 AND sort_key > $2 AND sort_key < $3 AND search_name LIKE $4 ESCAPE '\'
 	ORDER BY sort_key LIMIT $5`
 
-// List returns a page of a cluster's visible snapshot. It ignores req.Cluster, and
-// returns [api.Invalid] for an unknown kind.
+// List returns a page of the resources in a cluster's last committed inventory
+// snapshot. nodeID identifies the cluster, and req.Cluster is ignored. List returns
+// [api.Invalid] for an unknown kind.
 func List(
 	tx *store.Tx, nodeID string, req api.ListClusterResourcesRequest,
 ) (page api.Page[api.KubeResource], err error) {
@@ -34,7 +35,8 @@ func List(
 	escape := strings.NewReplacer(`\`, `\\`, `%`, `\%`, `_`, `\_`)
 	pattern := "%" + escape.Replace(strings.ToLower(req.Search)) + "%"
 
-	// With one query per kind, the primary key also serves the namespace filter.
+	// Query each kind separately. The sort key starts with the kind and namespace, so
+	// filtering by namespace is then a range scan of the primary key.
 	items, limit := []api.KubeResource{}, req.PageLimit()
 	for _, kind := range kinds {
 		if len(items) > limit {

@@ -63,8 +63,8 @@ func Delete(tx *store.Tx, nodeID string) error {
 }
 
 // PurgeNode deletes one batch of a node's inventory, and reports whether there was
-// anything to delete. It deletes from the visible snapshot only if there is no
-// hidden snapshot.
+// anything to delete. It deletes an uploading or discarded snapshot first, and only
+// then the snapshot that operators can see.
 func PurgeNode(tx *store.Tx, nodeID string) (deleted bool, err error) {
 	visible, hidden, err := loadSnapshots(tx, nodeID)
 	s := cmp.Or(hidden, visible)

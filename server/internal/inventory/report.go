@@ -15,7 +15,8 @@ const (
 	maxSyncErrorBytes      = 1024
 )
 
-// report is what an agent last reported about its collectors.
+// report is what a Kubernetes agent last reported about its collectors. A collector
+// watches one or more kinds of resources.
 type report struct {
 	collectors []api.CollectorStatus
 	syncError  string
@@ -69,7 +70,7 @@ func (inv *inventory) saveReport(tx *store.Tx) error {
 }
 
 // collectorStatuses returns the status of every collector, ordered by tier. It uses
-// the reported status only for the collectors in the scope.
+// the reported status only for the collectors that the inventory scope enables.
 func collectorStatuses(scope api.InventoryScope, reported []api.CollectorStatus) []api.CollectorStatus {
 	var statuses []api.CollectorStatus
 	for _, kind := range api.KubeKinds() {

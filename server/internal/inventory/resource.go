@@ -78,7 +78,7 @@ func sanitize(v reflect.Value) {
 }
 
 // sortKey orders resources by kind, namespace and name. A space sorts before every
-// character that those can contain.
+// character that a kind, namespace or name can contain.
 func sortKey(key api.KubeResourceKey) string {
 	return string(key.Kind) + " " + key.Namespace + " " + key.Name
 }

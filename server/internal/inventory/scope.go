@@ -19,8 +19,8 @@ func MaxTier(cluster api.Node) int {
 	return min(*cluster.Tier, api.KubeTierWorkloads)
 }
 
-// Scope returns the scope of a cluster's inventory. The fleet-wide settings have no
-// effect on it.
+// Scope returns which resources are collected from a cluster. It depends only on the
+// cluster's own settings and tier, not on the fleet-wide settings.
 func Scope(cluster api.Node) api.InventoryScope {
 	return cluster.Settings.InventoryScope(MaxTier(cluster))
 }

@@ -38,6 +38,8 @@ type snapshot struct {
 	updatedAt   int64
 }
 
+// loadSnapshots returns a node's visible (live or frozen) snapshot and its hidden
+// (uploading or discarded) snapshot. Either may be nil.
 func loadSnapshots(tx *store.Tx, nodeID string) (visible, hidden *snapshot, err error) {
 	rows, err := tx.Query(`
 		SELECT id, state, seq, counts, size_bytes, committed_at, updated_at

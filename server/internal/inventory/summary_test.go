@@ -57,7 +57,7 @@ func TestSummaryState(t *testing.T) {
 	}
 }
 
-func TestCollectorStatusesFollowScope(t *testing.T) {
+func TestCollectorStatusesReflectTierAndPausedCollectors(t *testing.T) {
 	scope := api.InventoryScope{Tier: 1, PausedCollectors: []api.Collector{api.CollectorNodes, api.CollectorPods}}
 	var got []api.CollectorState
 	for _, c := range collectorStatuses(scope, []api.CollectorStatus{

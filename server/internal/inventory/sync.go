@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// minSyncEventGap is the minimum age of a snapshot at which replacing it records an
-// event, so that an agent in a crash loop does not flood the event log.
+// minSyncEventGap keeps an agent in a crash loop from flooding the event log. A new
+// snapshot records no event if the snapshot that it replaces is younger than this.
 const minSyncEventGap = 10 * time.Minute
 
 // Begin implements [api.BeginSnapshot]. It first deletes the cluster's unfinished or

@@ -145,7 +145,7 @@ func TestUnusualResourcesAreSanitized(t *testing.T) {
 	})
 }
 
-func TestListKindsOfCollector(t *testing.T) {
+func TestListByCollectorNameReturnsAllItsKinds(t *testing.T) {
 	eachDB(t, func(t *testing.T, f fixture) {
 		want := []string{"CronJob/a/report", "Deployment/a/web", "StatefulSet/a/db"}
 		f.SyncInventory(t, resources(append([]string{"Pod/a/web"}, want...)...)...)

@@ -140,11 +140,12 @@ func (s *logStream) expect(desc, want string) {
 	}
 }
 
-// fakeNode is an agent that serves log leases.
+// fakeNode is an agent that responds to log leases, which are the server's requests
+// for an app's logs.
 type fakeNode struct {
 	*servertest.Agent
 	t    *testing.T
-	seqs map[string]int64
+	seqs map[string]int64 // highest sequence number posted, by lease ID
 }
 
 func (f *fixture) node(name string) *fakeNode {
@@ -190,8 +191,8 @@ func numberedLines(first, last int) (lines []api.LogLine) {
 	return lines
 }
 
-// post sends p for a lease. Seq defaults to the next number and InstanceID to
-// c1.
+// post sends a batch of log lines for a lease. p.Seq defaults to the next sequence
+// number and p.InstanceID to "c1".
 func (n *fakeNode) post(lease api.LogLease, p api.PostLogRequest) error {
 	n.t.Helper()
 	if p.Seq == 0 {

@@ -29,7 +29,7 @@ type Service struct {
 	clock    func() time.Time
 	log      *slog.Logger
 	stopping <-chan struct{} // closed on shutdown
-	relay    *relay          // nil on SQLite, which allows only one server
+	relay    *relay          // passes logs between servers; nil on SQLite, which allows only one
 
 	mu             sync.Mutex
 	leases         map[string]*lease // by id
@@ -61,7 +61,7 @@ type lease struct {
 	node      string
 	subs      map[*subscription]bool // exactly one for a history lease
 	idleSince time.Time              // when the last reader left
-	stored    bool
+	stored    bool                   // whether the lease has been written to the database
 }
 
 // maxPositions limits the number of instances for which a lease stores the
@@ -220,7 +220,7 @@ func (s *Service) endLease(l *lease) {
 // bumpCursor gives a node a new cursor, or clears it if the node has no leases.
 func (s *Service) bumpCursor(node string) {
 	if s.relay != nil {
-		return // see loadLeases
+		return // with several servers, loadLeases derives the cursor from the database
 	}
 	delete(s.cursors, node)
 	for _, l := range s.leases {

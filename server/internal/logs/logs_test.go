@@ -66,7 +66,8 @@ func TestLiveLinesAreRefetchedAfterOverflow(t *testing.T) {
 	})
 }
 
-// Readers share one follow lease, which ends shortly after the last one leaves.
+// Readers share one follow lease (the server's request that a node stream new
+// lines). The lease expires shortly after the last reader disconnects.
 func TestReadersShareFollowLease(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		fx := newFixture(t, f)
@@ -116,7 +117,7 @@ func sweep(t *testing.T, f *servertest.Fleet) {
 
 // Follow leases survive a server restart, and a restarted agent resumes after
 // the last line that the server received. For PostgreSQL, see
-// TestLeasesEndWithTheirServer.
+// TestLeasesExpireAfterOwnerStops.
 func TestFollowSurvivesRestarts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

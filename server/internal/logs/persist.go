@@ -45,8 +45,8 @@ func (s *Service) Start(ctx context.Context) error {
 
 // Sweep expires idle follow leases and writes lease changes to the database. On
 // SQLite, leases take effect before they are stored, so logs remain readable on a full
-// disk. On PostgreSQL, every server must call it every few seconds: it renews the
-// server's own leases, and deletes the leases of servers that have stopped.
+// disk. On PostgreSQL, every server must call Sweep every few seconds to renew its own
+// leases and delete the leases of servers that have stopped.
 func (s *Service) Sweep(ctx context.Context) error {
 	for _, node := range s.expireIdleLeases() {
 		s.leasesChanged(node)

@@ -134,7 +134,8 @@ func (r *reader) subscribeAll(ctx context.Context) error {
 
 func (r *reader) sourceNodes(ctx context.Context) (nodes []node.Row, err error) {
 	err = r.store.View(ctx, func(tx *store.Tx) error {
-		// A stream continues if one of its services is removed later.
+		// Validate the service names only on the first call, so that a stream continues
+		// if one of its services is removed later.
 		var services []string
 		if r.app.ID == "" {
 			services = r.req.Services()

@@ -38,7 +38,7 @@ func (f *fixture) deploy(name string) {
 	}
 }
 
-func TestFormats(t *testing.T) {
+func TestTextNDJSONAndSSEOutput(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		fx := newFixture(t, f)
 		web1, web2 := fx.deployToTwoNodes("shop")
@@ -182,7 +182,7 @@ func TestReadErrors(t *testing.T) {
 	})
 }
 
-func TestServiceLogs(t *testing.T) {
+func TestLogsAreFilteredByService(t *testing.T) {
 	servertest.EachDBSynctest(t, func(t *testing.T, f *servertest.Fleet) {
 		fx := newFixture(t, f)
 		n := fx.node("node-1")

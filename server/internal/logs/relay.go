@@ -23,12 +23,14 @@ const (
 	leasesPerRead = 16
 )
 
-// relay connects readers and agents that may be on different servers.
+// relay passes log lines from an agent to the clients that read them, which may be
+// connected to a different server.
 //
-// A lease is owned by the server that has its readers, and stored in the database
-// so that any server can list it. Whichever server receives a batch of lines adds
-// it to the lease's queue in table log_batches, and the owner removes it. Only
-// nudges are sent over the bus.
+// A lease (a request for a node's logs) is owned by the server that its readers are
+// connected to, and is stored in the database so that any server can list it.
+// Whichever server receives a batch of lines adds the batch to the lease's queue in
+// table log_batches, and the owner dequeues it. The message bus between the servers
+// carries only nudges (change notifications), not log lines.
 //
 // Batches are encrypted to a key that exists only in the owner's memory, so they
 // cannot be recovered from the database, its logs or its backups.
@@ -113,7 +115,8 @@ func (r *relay) sync(ctx context.Context) error {
 }
 
 // deliverableLeases returns the IDs of the leases that have queued batches. It omits
-// history leases whose reader has a full buffer, which makes their agents wait.
+// leases for past logs whose reader has a full buffer. Their batches stay queued, which
+// applies backpressure to the agents.
 func (r *relay) deliverableLeases(ctx context.Context) (ids []string, err error) {
 	if !r.hasLeases() {
 		return nil, nil
@@ -178,13 +181,14 @@ func (r *relay) deliver(ctx context.Context, ids []string) error {
 			if _, err := tx.Exec(`DELETE FROM log_batches WHERE lease_id = $1 AND seq <= $2`, id, seq); err != nil {
 				return fmt.Errorf("delete log batches: %w", err)
 			}
-			tx.AfterCommit(func() { r.hub.Nudge(id) }) // a post may be waiting for space
+			tx.AfterCommit(func() { r.hub.Nudge(id) }) // an agent may be waiting for room in the queue
 		}
 		return nil
 	})
 }
 
-// decrypt returns the request in b, or a note if b is corrupt.
+// decrypt returns the request in b. If b is corrupt, it returns a request that only
+// tells the reader that lines were lost.
 func (r *relay) decrypt(b batch) (req api.PostLogRequest) {
 	data, err := seal.Open(r.key, b.info(), b.sealed)
 	if err == nil {

@@ -14,11 +14,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// maxQueuedBatches is the length of a lease's queue. A full queue fits into a
-// reader's buffer.
+// This file holds the part of [relay] that serves agents. An agent lists its leases,
+// which are requests for an app's logs, and posts batches of log lines for them.
+
+// maxQueuedBatches is how many batches can be queued for one lease. A full queue fits
+// into the buffer of a client that is reading the logs.
 const maxQueuedBatches = 2
 
-// leaseCursors holds the cursor of the stored leases by node ID.
+// leaseCursors caches the cursor of each node's leases (see loadLeases), by node ID.
 const leaseCursors store.KeyedCache[int64] = "log_cursor"
 
 func loadCursor(tx *store.Tx, node string) (int64, error) {
@@ -47,7 +50,8 @@ func loadLeases(tx *store.Tx, node string) (res api.LogLeasesResponse, err error
 	return res, err
 }
 
-// post queues a batch for the owner of its lease, waiting while the queue is full.
+// post queues a batch for the server that owns its lease, waiting while the queue is
+// full.
 func (r *relay) post(ctx context.Context, node string, req api.PostLogRequest) error {
 	var full bool
 	err := r.hub.WaitWhile(ctx, maxPostWait, []string{req.ID}, func() (bool, error) {
@@ -79,7 +83,9 @@ func (r *relay) enqueue(tx *store.Tx, node string, req api.PostLogRequest) (full
 	case err != nil:
 		return false, fmt.Errorf("read log lease: %w", err)
 	}
-	tx.AfterCommit(func() { r.hub.Nudge(owner) }) // always, because the last nudge may have been lost
+	// Notify the owning server even if nothing is queued below, because the previous
+	// notification may have been lost.
+	tx.AfterCommit(func() { r.hub.Nudge(owner) })
 	if req.Seq <= l.Seq {
 		return false, nil
 	}
@@ -103,6 +109,8 @@ func (r *relay) enqueue(tx *store.Tx, node string, req api.PostLogRequest) (full
 	return false, nil
 }
 
+// encrypt encrypts a batch for the server that owns its lease. owner is that server's
+// public key in hex.
 func encrypt(owner string, req api.PostLogRequest) (batch, error) {
 	b := batch{leaseID: req.ID, seq: req.Seq}
 	key, err := hex.DecodeString(owner)

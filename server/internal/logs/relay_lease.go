@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// ownerTTL is how long the leases of a server outlive its last renewal.
+	// ownerTTL is how long the leases that a server owns remain valid after the server
+	// last renewed them. See [relay] for leases and their owners.
 	ownerTTL = 30 * time.Second
-	// leasesPerWrite keeps transactions short, because they conflict with posts.
+	// leasesPerWrite limits the leases written in one transaction. These transactions
+	// must be short, because they conflict with those that store log lines from agents.
 	leasesPerWrite = 50
 )
 
@@ -55,8 +57,9 @@ func (r *relay) storeLeases(ctx context.Context) error {
 	return nil
 }
 
-// unstoredChanges returns the leases to insert and the IDs to delete. Follow leases
-// come first, so that no line falls between a node's history and its live lines.
+// unstoredChanges returns the leases to insert and the IDs to delete. Leases that
+// follow new lines come before leases for past lines, so that no line is missed
+// between the end of a node's history and the start of its live output.
 func (r *relay) unstoredChanges() (added []*lease, ended []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -73,8 +76,8 @@ func (r *relay) unstoredChanges() (added []*lease, ended []string) {
 	return append(added, history...), slices.Clone(r.pendingDeletes)
 }
 
-// insertLeases skips the leases of purged nodes. It needs no lock, because only
-// [relay.sync] changes the ID and position of a lease.
+// insertLeases stores leases, except those of purged nodes. It need not hold r.mu,
+// because only [relay.sync] changes the ID and position of a lease.
 func (r *relay) insertLeases(tx *store.Tx, leases []*lease) error {
 	for _, l := range leases {
 		_, err := tx.Exec(`

@@ -19,7 +19,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// runRelay runs a server's relay until stop is called or the test ends.
+// These tests run several servers on one database. A lease is a server's request for a
+// node to send logs, and the server that created it is its owner. If the node sends the
+// lines to another server, they are relayed to the owner through the database.
+
+// runRelay runs a server's log relay until stop is called or the test ends.
 func runRelay(t *testing.T, f *servertest.Fleet) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -32,8 +36,8 @@ func runRelay(t *testing.T, f *servertest.Fleet) (stop func()) {
 	return stop
 }
 
-// readFrom opens a log stream on a server, outside synctest.
-func readFrom(t *testing.T, f *servertest.Fleet, req api.AppLogsRequest) *bufio.Scanner {
+// openLogStream opens a log stream on a server, outside synctest.
+func openLogStream(t *testing.T, f *servertest.Fleet, req api.AppLogsRequest) *bufio.Scanner {
 	t.Helper()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := f.Logs.Read(w, r, req); err != nil {
@@ -75,7 +79,7 @@ func checkTail(t *testing.T, readerServer, other *servertest.Fleet, batches int)
 	(&fixture{Fleet: other, t: t}).deployTo("shop", node)
 	runRelay(t, readerServer)
 	runRelay(t, other)
-	reader := readFrom(t, readerServer, api.AppLogsRequest{App: "shop", Tail: "all"})
+	reader := openLogStream(t, readerServer, api.AppLogsRequest{App: "shop", Tail: "all"})
 	lease := awaitLeases(t, node, 1)[0]
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -150,7 +154,7 @@ func withStoppedOwner(t *testing.T, fn func(*testing.T, *fixture, *fakeNode, api
 	})
 }
 
-func TestLeasesEndWithTheirServer(t *testing.T) {
+func TestLeasesExpireAfterOwnerStops(t *testing.T) {
 	withStoppedOwner(t, func(t *testing.T, _ *fixture, web *fakeNode, lease api.LogLease, _ *logStream) {
 		sweep(t, web.Fleet)
 		secret := api.PostLogRequest{Lines: []api.LogLine{line(2, "confidential")}}

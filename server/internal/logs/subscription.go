@@ -19,13 +19,14 @@ const (
 	maxPostWait = 15 * time.Second
 )
 
-// subscription is one reader's log from one node: first history, then live
-// lines. It is guarded by Service.mu.
+// subscription delivers one node's log lines to one reader: first the history (lines
+// that were already logged), then live lines. Each part is requested from the agent
+// with a [lease]. It is guarded by Service.mu.
 type subscription struct {
 	node      node.Row
 	startedAt time.Time     // by the server's clock
 	notify    chan struct{} // wakes the reader
-	drained   chan struct{} // wakes a post that is waiting for buffer space
+	drained   chan struct{} // wakes an agent request that is waiting for buffer space
 
 	history      *lease               // nil once history is complete
 	follow       *lease               // nil unless following
@@ -57,7 +58,7 @@ func (b *buffer) add(lines ...api.AppLogLine) {
 	b.lines = append(b.lines, lines...)
 }
 
-// receive buffers a post from one of the subscription's leases.
+// receive buffers the lines that an agent posted for one of the subscription's leases.
 func (sub *subscription) receive(from *lease, post api.PostLogRequest) {
 	sub.lastActivity = time.Now()
 	lines := make([]api.AppLogLine, len(post.Lines))
@@ -157,8 +158,8 @@ func (s *Service) requestHistory(sub *subscription, spec api.LogLease) {
 	sub.history.subs[sub] = true
 }
 
-// waitForSpace blocks a history post until the reader drains its buffer or
-// maxPostWait elapses. It releases s.mu while waiting.
+// waitForSpace blocks an agent request that posts history lines until the reader
+// drains its buffer or maxPostWait elapses. It releases s.mu while waiting.
 func (s *Service) waitForSpace(ctx context.Context, sub *subscription, l *lease) {
 	admission.Release(ctx)
 	timer := time.NewTimer(maxPostWait)

@@ -58,7 +58,8 @@ func (e *elector) termDone() <-chan struct{} {
 	return e.term.done
 }
 
-// step updates this server's row, and acquires or releases the leader lock.
+// step updates this server's row in the servers table, and acquires or releases the
+// leader lock.
 func (e *elector) step() error {
 	select {
 	case <-e.termDone():

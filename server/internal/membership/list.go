@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// offlineAfter is how long a server may go without updating its row.
+	// offlineAfter is how long a server may go without updating its row in the
+	// servers table before it is considered offline.
 	offlineAfter = 10 * time.Second
 	// skewWarningThreshold is the difference between servers' clocks that causes a warning.
 	skewWarningThreshold = 3 * time.Second
@@ -23,22 +24,24 @@ const (
 	runningSQL = `(state IN ('online', 'draining'))`
 )
 
-// timedOutSQL matches the servers that are offline but not yet stored as such.
+// timedOutSQL matches the servers whose stored state is still online or draining,
+// but that have not updated their row within offlineAfter.
 var timedOutSQL = `(` + runningSQL + ` AND seen_at < ` + nowSQL + ` - ` +
 	strconv.FormatInt(offlineAfter.Milliseconds(), 10) + `)`
 
 // server is a row of the servers table.
 type server struct {
 	api.Server
-	settings        map[string]string
-	clockOffset     time.Duration
-	applicationName string
-	latestLeader    bool
-	timedOut        bool
-	connected       bool // its database session exists
+	settings        map[string]string // flag values that should match on all servers, by flag name
+	clockOffset     time.Duration     // the server's clock minus the database's
+	applicationName string            // application_name of the server's PostgreSQL sessions
+	latestLeader    bool              // the most recently recorded leader; used to detect a change
+	timedOut        bool              // matches timedOutSQL
+	connected       bool              // its database session exists
 }
 
-// load returns the servers on PostgreSQL, oldest first and without warnings.
+// load reads the servers table, oldest server first. It does not set Warnings and
+// works only on PostgreSQL.
 func load(tx *store.Tx) ([]server, error) {
 	rows, err := tx.Query(`
 		SELECT id, name, version, state, notifications_connected, started_at, seen_at, settings, clock_offset_ms,
@@ -87,8 +90,9 @@ func (s *Service) servers(ctx context.Context) (servers []api.Server, err error)
 	return servers, err
 }
 
-// withWarnings compares each running server with the leader or, if there is no
-// leader, with the oldest running server.
+// withWarnings converts rows to API servers. The Warnings of each running server
+// list how it differs from the leader or, if there is no leader, from the oldest
+// running server.
 func withWarnings(rows []server) (servers []api.Server) {
 	reference := slices.IndexFunc(rows, func(r server) bool { return r.Leader })
 	if reference < 0 {
@@ -115,7 +119,7 @@ func (r server) differences(other server) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("clock is %s %s %s", skew.Abs().Round(time.Second), direction, other.Name))
 	}
 	for _, flag := range slices.Sorted(maps.Keys(r.settings)) {
-		// Another version may not have the flag.
+		// The other server may run a version that does not have this flag.
 		if value, ok := other.settings[flag]; ok && value != r.settings[flag] {
 			warnings = append(warnings, fmt.Sprintf("--%s is %q, but %q on %s", flag, r.settings[flag], value, other.Name))
 		}

@@ -156,7 +156,7 @@ func TestRestartAfterCrashIsListedOnce(t *testing.T) {
 	}
 }
 
-func TestWarnsAboutDifferences(t *testing.T) {
+func TestWarnsAboutVersionClockAndSettingMismatches(t *testing.T) {
 	c := newServerGroup(t)
 	a := c.startWith(membership.Config{
 		Name: "a", Version: "1.0.0", Settings: map[string]string{"agent-url": "x", "same": "1"},

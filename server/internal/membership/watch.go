@@ -67,8 +67,8 @@ func (s *Service) sweep(ctx context.Context) error {
 	return err
 }
 
-// markOffline ends the database sessions of a server that has timed out, and records
-// the event. If the server is still running, it reconnects.
+// markOffline terminates the PostgreSQL sessions of a server that has timed out, marks
+// it as offline and records an event. If that server is still running, it reconnects.
 func (s *Service) markOffline(ctx context.Context, r server, restarted bool) error {
 	err := s.cfg.Store.QueryRow(ctx, `
 		SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity
@@ -126,7 +126,8 @@ func (r server) obsolete(all []server, now time.Time) bool {
 	return !r.State.Running() && !r.timedOut && (now.Sub(r.LastSeenAt) > retention || r.replacedIn(all))
 }
 
-// DiscardAfterRestore removes the servers that were running when a backup was taken.
+// DiscardAfterRestore deletes all server records from a restored database, because
+// they describe the servers that were running when the backup was taken.
 func DiscardAfterRestore(tx *store.Tx) error {
 	if _, err := tx.Exec(`DELETE FROM servers`); err != nil {
 		return fmt.Errorf("discard servers: %w", err)

@@ -33,7 +33,8 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.cfg.Authority.Signer().Sign(seal.TagPeers, nodeID, seq, data), nil
 }
 
-// buildDocument returns a node's peers document and, by ID, the names of its peers.
+// buildDocument returns a node's mesh settings and WireGuard peers. names maps the
+// node ID of each peer to its name.
 func buildDocument(tx *store.Tx, nodeID string) (d api.PeersDocument, names map[string]string, err error) {
 	m, err := getMeshNode(tx, nodeID)
 	if err != nil {

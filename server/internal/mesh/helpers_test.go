@@ -37,7 +37,7 @@ func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
 
 func newFixture(t *testing.T, fleet *servertest.Fleet) *fixture {
 	f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t)}
-	f.vps, f.home = f.add("vps", gatewaySettings), f.add("home", memberSettings)
+	f.vps, f.home = f.addMeshNode("vps", gatewaySettings), f.addMeshNode("home", memberSettings)
 	f.vps.ReportMesh(t, nil)
 	return f
 }
@@ -50,8 +50,8 @@ func (f *fixture) join(name string) *servertest.Agent {
 	return a
 }
 
-// add adds a node that has applied the given settings.
-func (f *fixture) add(name string, settings api.MeshSettings) *servertest.Agent {
+// addMeshNode adds a node that has applied the given settings.
+func (f *fixture) addMeshNode(name string, settings api.MeshSettings) *servertest.Agent {
 	a := f.join(name)
 	if settings.Gateway {
 		a.PutIngress(f.t, api.IngressSettings{Enabled: true})
@@ -84,7 +84,7 @@ func (f *fixture) wantEqual(name string, got, want any) {
 	}
 }
 
-func (f *fixture) tryPut(a *servertest.Agent, settings api.MeshSettings) error {
+func (f *fixture) tryPutMesh(a *servertest.Agent, settings api.MeshSettings) error {
 	return errorOf(f.Mesh.PutNode(f.ctx, api.PutNodeMeshRequest{Node: a.ID, MeshSettings: settings}))
 }
 
@@ -111,7 +111,7 @@ func (f *fixture) setOfflineExcept(agents ...*servertest.Agent) {
 	}
 }
 
-func (f *fixture) get(a *servertest.Agent) api.NodeMesh {
+func (f *fixture) getNodeMesh(a *servertest.Agent) api.NodeMesh {
 	f.t.Helper()
 	res, err := f.Mesh.GetNode(f.ctx, api.NodeRequest{Node: a.ID})
 	f.must(res, err)
@@ -132,8 +132,8 @@ func (f *fixture) tunnels(req api.ListMeshTunnelsRequest) api.Page[api.MeshTunne
 	return page
 }
 
-// column returns the sorted values of a query with one text column, joined by commas.
-func (f *fixture) column(query string, args ...any) string {
+// queryJoined returns the sorted values of a query with one text column, joined by commas.
+func (f *fixture) queryJoined(query string, args ...any) string {
 	f.t.Helper()
 	var values []string
 	f.must(nil, f.Store.View(f.ctx, func(tx *store.Tx) error {
@@ -147,7 +147,7 @@ func (f *fixture) column(query string, args ...any) string {
 	return strings.Join(values, ", ")
 }
 
-// wantPeers checks the names of the peers in a node's document.
+// wantPeers checks the names of the WireGuard peers that a node fetches from the server.
 func (f *fixture) wantPeers(a *servertest.Agent, want string) {
 	f.t.Helper()
 	var names []string
@@ -158,10 +158,11 @@ func (f *fixture) wantPeers(a *servertest.Agent, want string) {
 	f.wantEqual("peers of "+a.Name, strings.Join(names, " "), want)
 }
 
-// wantServed checks the table gateway_nodes, written as "GATEWAY>NODE, ...".
+// wantServed checks which nodes' routes each gateway serves, according to the table
+// gateway_nodes. want has the form "GATEWAY>NODE, ...".
 func (f *fixture) wantServed(want string) {
 	f.t.Helper()
-	f.wantEqual("served nodes", f.column(`
+	f.wantEqual("served nodes", f.queryJoined(`
 		SELECT g.name || '>' || n.name
 		FROM gateway_nodes JOIN nodes g ON g.id = gateway_id JOIN nodes n ON n.id = node_id`), want)
 }

@@ -1,6 +1,6 @@
 // Package mesh manages the WireGuard mesh: the settings and addresses of nodes,
-// which nodes are peers, the peers documents and the status of tunnels. See
-// PROTOCOL.md, "Mesh".
+// which nodes are peers, the signed peer list that each node fetches, and the
+// status of tunnels. See PROTOCOL.md, "Mesh".
 //
 // Peers are derived from the nodes' settings and labels. For each change to a node,
 // newPlan computes which nodes must be notified and how the table gateway_nodes,
@@ -128,7 +128,9 @@ func withSettings(tx *store.Tx, m meshNode, settings api.MeshSettings) (meshNode
 		}
 	}
 	if !previous.Enabled {
-		m.report = nil // otherwise the old report would confirm a later change back to disabled
+		// Discard the node's last status report, which is for the disabled state. If the
+		// mesh were disabled again, that report would make the change look applied.
+		m.report = nil
 		m.address, err = allocateAddress(tx, net)
 	}
 	return m, err
@@ -206,7 +208,8 @@ func (s *Service) NodeRemoved(tx *store.Tx, nodeID string) error {
 	if err != nil {
 		return fmt.Errorf("remove node from the mesh: %w", err)
 	}
-	// After a restore, any node that runs the mesh may have this one as a peer.
+	// While the fleet is paused after a restore, the database may be out of date, so
+	// any mesh node may have the removed node as a peer. Notify all of them.
 	if paused, err := fleetpause.IsPaused(tx); err != nil || !paused {
 		return err
 	}
@@ -238,8 +241,9 @@ func (s *Service) apply(tx *store.Tx, p plan) error {
 	for _, row := range p.added {
 		_, err := tx.Exec(`INSERT INTO gateway_nodes (gateway_id, node_id) VALUES ($1, $2)`, row.gatewayID, row.nodeID)
 		if err == nil {
-			// A concurrent change to the node's routes also writes this row. Without that
-			// conflict, on PostgreSQL, the change would not notify the new gateway.
+			// Write the node's row to force a conflict with any transaction that is changing
+			// the node's routes, which also writes it. On PostgreSQL, that transaction
+			// would otherwise not see the new gateway and would not notify it.
 			_, err = tx.Exec(`UPDATE nodes SET mesh = TRUE WHERE id = $1`, row.nodeID)
 		}
 		if err != nil {
@@ -271,7 +275,7 @@ func nodeRows(ids []string) []node.Row {
 
 // bumpCursors makes the active nodes that match an SQL condition fetch their peers.
 func (s *Service) bumpCursors(tx *store.Tx, condition string) error {
-	ids, err := node.Peers.BumpCursors(tx, condition)
+	ids, err := node.Peers.BumpCursorsWhere(tx, condition)
 	tx.AfterCommit(func() {
 		for _, id := range ids {
 			s.cfg.Hub.Nudge(id)

@@ -21,13 +21,13 @@ import (
 func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		a := f.join("office")
-		f.wantEqual("unconfigured", f.get(a), api.NodeMesh{Node: "office", Presence: api.Online, Applied: true})
+		f.wantEqual("unconfigured", f.getNodeMesh(a), api.NodeMesh{Node: "office", Presence: api.Online, Applied: true})
 		f.wantNotified("", "", func() { f.wantEqual("never enabled", a.PutMesh(t, api.MeshSettings{}).Applied, true) })
 		f.wantEqual("cursor", a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Peers, (*int64)(nil))
 
 		f.wantNotified("office", "office vps", func() { a.PutMesh(t, memberSettings) })
 		want := api.NodeMesh{Node: "office", Presence: api.Online, Settings: memberSettings, Address: "198.19.0.3"}
-		f.wantEqual("unreported", f.get(a), want)
+		f.wantEqual("unreported", f.getNodeMesh(a), want)
 		f.wantEqual("document", a.FetchPeers(t), api.PeersDocument{
 			Cursor: *a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Peers, Settings: memberSettings, Address: "198.19.0.3/20",
 			Peers: []api.MeshPeer{{
@@ -43,14 +43,14 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 			api.MeshPeer{NodeID: a.ID, PublicKey: servertest.MeshKey(a.ID), Address: "198.19.0.3"})
 		want.PublicKey, want.Applied, want.Driver, want.MTU = servertest.MeshKey(a.ID), true, "kernel", 1280
 		want.Health = &api.MeshHealth{Peers: 1, Connected: 1, Ready: true, Reason: api.MeshConfigured}
-		f.wantEqual("reported", f.get(a), want)
+		f.wantEqual("reported", f.getNodeMesh(a), want)
 		f.wantNotified("", "", func() { a.PutMesh(t, memberSettings); a.ReportMesh(t, nil); f.vps.ReportMesh(t, nil) })
 
 		f.wantNotified("office vps", "office vps", func() { a.PutMesh(t, api.MeshSettings{}) })
 		f.wantPeers(a, "")
 		f.wantPeers(f.vps, "home")
 		f.wantServed("vps>home")
-		f.wantEqual("disabled", f.get(a), api.NodeMesh{Node: "office", Presence: api.Online})
+		f.wantEqual("disabled", f.getNodeMesh(a), api.NodeMesh{Node: "office", Presence: api.Online})
 		wantListed := func(nodes, pending int) {
 			t.Helper()
 			page, err := f.Mesh.ListNodes(f.ctx, api.ListMeshNodesRequest{})
@@ -63,7 +63,7 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 		wantListed(3, 2)
 		failure := &api.MeshHealth{Reason: api.MeshUnavailable, Message: "cannot remove the interface"}
 		a.ReportMesh(t, func(r *api.MeshReport) { r.Health = failure })
-		f.wantEqual("not removed", f.get(a), api.NodeMesh{Node: "office", Presence: api.Online, Health: failure})
+		f.wantEqual("not removed", f.getNodeMesh(a), api.NodeMesh{Node: "office", Presence: api.Online, Health: failure})
 		f.wantEqual("events", f.Count(t, `FROM events WHERE kind = 'mesh_failed'`), 1)
 		wantListed(3, 2)
 		a.ReportMesh(t, nil)
@@ -76,17 +76,17 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 func TestNodeRequirements(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		a := f.join("office")
-		f.wantError(f.tryPut(a, gatewaySettings), api.Conflict, "`beckon node set office --ingress`")
-		f.wantError(f.tryPut(a, api.MeshSettings{Enabled: true, Endpoint: "198.19.0.9"}), api.Conflict, "inside")
+		f.wantError(f.tryPutMesh(a, gatewaySettings), api.Conflict, "`beckon node set office --ingress`")
+		f.wantError(f.tryPutMesh(a, api.MeshSettings{Enabled: true, Endpoint: "198.19.0.9"}), api.Conflict, "inside")
 		a.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityIngress}}})
-		f.wantError(f.tryPut(a, memberSettings), api.CapabilityMissing, "upgrade")
+		f.wantError(f.tryPutMesh(a, memberSettings), api.CapabilityMissing, "upgrade")
 		f.Exec(t, `UPDATE nodes SET tier = 2`)
-		f.wantError(f.tryPut(a, memberSettings), api.TierTooLow, "tier 3")
+		f.wantError(f.tryPutMesh(a, memberSettings), api.TierTooLow, "tier 3")
 		f.home.PutMesh(t, api.MeshSettings{})
 		f.revoke(a)
-		f.wantError(f.tryPut(a, memberSettings), api.NodeInactive, "revoked")
+		f.wantError(f.tryPutMesh(a, memberSettings), api.NodeInactive, "revoked")
 		unapproved := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "new"}, api.JoinRequest{})
-		f.wantError(f.tryPut(unapproved, memberSettings), api.NodeInactive, "awaiting_approval")
+		f.wantError(f.tryPutMesh(unapproved, memberSettings), api.NodeInactive, "awaiting_approval")
 	})
 }
 
@@ -112,7 +112,7 @@ func TestMeshReadyCondition(t *testing.T) {
 func TestPeersFollowLabels(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		berlin := api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "berlin"}}
-		edge, office := f.add("edge", berlin), f.add("office", memberSettings)
+		edge, office := f.addMeshNode("edge", berlin), f.addMeshNode("office", memberSettings)
 		f.wantServed("vps>edge, vps>home, vps>office")
 		f.wantPeers(f.home, "vps")
 		f.wantPeers(edge, "vps")
@@ -126,6 +126,7 @@ func TestPeersFollowLabels(t *testing.T) {
 		f.wantPeers(office, "edge vps")
 
 		// Gateways with the same labels are peers, although neither serves the other.
+		// They forward ACME challenges to each other.
 		wantChallengePeers := func(a *servertest.Agent, want ...string) {
 			t.Helper()
 			f.must(nil, f.Store.View(f.ctx, func(tx *store.Tx) error {
@@ -153,11 +154,11 @@ func TestPeersFollowLabels(t *testing.T) {
 
 func TestRemovedNodeIsWithdrawnFromItsPeers(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		second, office := f.add("second", gatewaySettings), f.add("office", memberSettings)
+		second, office := f.addMeshNode("second", gatewaySettings), f.addMeshNode("office", memberSettings)
 		f.wantNotified("second vps", "second vps", func() { f.revoke(office) })
 		f.wantPeers(f.vps, "home second")
-		f.wantEqual("gateway has confirmed", f.get(f.vps).Applied, false)
-		f.wantEqual("revoked", f.get(office).Settings, api.MeshSettings{})
+		f.wantEqual("gateway has confirmed", f.getNodeMesh(f.vps).Applied, false)
+		f.wantEqual("revoked", f.getNodeMesh(office).Settings, api.MeshSettings{})
 		f.wantEqual("revoked node is in the mesh", f.Node(t, office.ID).Mesh, false)
 
 		f.wantNotified("home vps", "vps", func() {
@@ -168,7 +169,7 @@ func TestRemovedNodeIsWithdrawnFromItsPeers(t *testing.T) {
 	})
 }
 
-func TestGatewayRoutesMustFit(t *testing.T) {
+func TestGatewayCannotBeAssignedTooManyRoutes(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
@@ -183,19 +184,19 @@ func TestGatewayRoutesMustFit(t *testing.T) {
 		def := servertest.RoutedApp("home", routes...)
 		f.must(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: name, AppDefinition: def}))
 	}
-	f.wantError(f.tryPut(f.vps, gatewaySettings), api.TooLarge, "3000 routes")
+	f.wantError(f.tryPutMesh(f.vps, gatewaySettings), api.TooLarge, "3000 routes")
 	f.wantError(errorOf(f.Enroll.UpdateNode(f.ctx, api.UpdateNodeRequest{Node: "home", SetLabels: site})),
 		api.TooLarge, "3000 routes")
 	f.wantServed("")
 }
 
-func TestAddresses(t *testing.T) {
+func TestAddressAllocationAndRangeChanges(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.wantNotified("", "", func() { f.must(nil, f.setRange(api.DefaultMeshCIDR)) })
 		f.join("outside")
 		f.wantNotified("home vps", "", func() { f.must(nil, f.setRange("198.19.0.0/29")) })
 		f.wantEqual("address", f.home.FetchPeers(t).Address, "198.19.0.1/29")
-		f.wantEqual("health in the old range", f.get(f.home).Health, (*api.MeshHealth)(nil))
+		f.wantEqual("health in the old range", f.getNodeMesh(f.home).Health, (*api.MeshHealth)(nil))
 
 		var addresses []string
 		for range 5 {
@@ -204,10 +205,10 @@ func TestAddresses(t *testing.T) {
 		}
 		f.wantEqual("addresses", addresses, []string{".3", ".4", ".5", ".6", ".1"})
 		for i := range 4 {
-			f.add(fmt.Sprint("n", i), memberSettings)
+			f.addMeshNode(fmt.Sprint("n", i), memberSettings)
 		}
 		extra := f.join("extra")
-		f.wantError(f.tryPut(extra, memberSettings), api.Conflict, "all 6 addresses")
+		f.wantError(f.tryPutMesh(extra, memberSettings), api.Conflict, "all 6 addresses")
 
 		f.must(nil, f.setRange("10.0.0.0/24"))
 		extra.PutMesh(t, api.MeshSettings{Enabled: true, Endpoint: "10.1.0.1"})
@@ -215,7 +216,7 @@ func TestAddresses(t *testing.T) {
 		f.wantError(f.setRange("10.1.0.0/24"), api.Conflict, "endpoint 10.1.0.1 of node extra")
 		f.wantError(f.setRange("8.8.8.0/24"), api.Invalid, "must be within")
 		f.wantEqual("range", f.summary().CIDR, "10.0.0.0/24")
-		f.wantEqual("address", f.get(extra).Address, "10.0.0.7")
+		f.wantEqual("address", f.getNodeMesh(extra).Address, "10.0.0.7")
 	})
 }
 
@@ -225,7 +226,7 @@ func (f *fixture) simulateRestore() {
 	}))
 }
 
-func TestPausedNodesWithAnotherAddressOrPeersArePending(t *testing.T) {
+func TestRestoreReportsAddressAndPeerDifferences(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		want := func(edit func(*api.MeshReport), reason string) {
 			t.Helper()
@@ -237,7 +238,7 @@ func TestPausedNodesWithAnotherAddressOrPeersArePending(t *testing.T) {
 				got += d.Reason
 			}
 			f.wantEqual("difference", got, reason)
-			f.wantEqual("applied", f.get(f.home).Applied, reason == "")
+			f.wantEqual("applied", f.getNodeMesh(f.home).Applied, reason == "")
 		}
 		f.simulateRestore()
 		want(nil, "")
@@ -301,8 +302,9 @@ func TestConcurrentChangesSeeEachOther(t *testing.T) {
 	first, second := servertest.Pair(t)
 	f := newFixture(t, first)
 	f.vps.PutMesh(t, memberSettings)
-	office, site := f.add("office", memberSettings), api.Labels{"site": "x"}
-	// overlap commits a change on the other server after fn's snapshot is taken.
+	office, site := f.addMeshNode("office", memberSettings), api.Labels{"site": "x"}
+	// overlap runs fn in a transaction on the first server. After the transaction has
+	// taken its snapshot, the second server commits new mesh settings for vps.
 	overlap := func(settings api.MeshSettings, fn func(*store.Tx) error) {
 		commit := sync.OnceFunc(func() { f.vps.WithServer(second).PutMesh(t, settings) })
 		f.must(nil, f.Store.Update(f.ctx, func(tx *store.Tx) error {

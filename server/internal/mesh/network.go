@@ -57,10 +57,10 @@ func lock(tx *store.Tx) error {
 // capacity returns the number of addresses, without the first and the last one.
 func (n network) capacity() int { return 1<<(32-n.Prefix.Bits()) - 2 }
 
-// next assigns the first free address after n.Last, wrapping around at the end of the
-// range. An address is therefore reused as late as possible. The range must have a
-// free address.
-func (n *network) next(used map[string]bool) string {
+// assignNext assigns the first free address after n.Last, wrapping around at the end
+// of the range. An address is therefore reused as late as possible. The range must
+// have a free address.
+func (n *network) assignNext(used map[string]bool) string {
 	for {
 		if n.Last = n.Last.Next(); !n.Prefix.Contains(n.Last.Next()) {
 			n.Last = n.Prefix.Addr().Next()
@@ -101,7 +101,7 @@ func allocateAddress(tx *store.Tx, n network) (string, error) {
 	for _, address := range addresses {
 		used[address] = true
 	}
-	address := n.next(used)
+	address := n.assignNext(used)
 	return address, n.save(tx)
 }
 
@@ -143,7 +143,7 @@ func (s *Service) renumber(tx *store.Tx, from netip.Prefix, to network) error {
 		if err := to.checkEndpoint(m); err != nil {
 			return err
 		}
-		m.address, m.report = to.next(nil), nil // the report is about the old range
+		m.address, m.report = to.assignNext(nil), nil // the node's last report describes the old range
 		if err := m.save(tx); err != nil {
 			return err
 		}

@@ -18,13 +18,13 @@ type meshNode struct {
 	id, name string
 	labels   api.Labels
 	seen     presence.Stored
-	cursor   int64 // version of the peers document
+	cursor   int64 // version of the peer list that the server sends to the node
 
 	settings api.MeshSettings
 	address  string // empty unless the mesh is enabled
 
 	publicKey         string
-	detectedHost      string  // IP address of the default endpoint
+	detectedHost      string  // IP address from detectHost; a gateway's default endpoint host
 	rateLimitResetsAt int64   // see allowChange
 	report            *report // nil if there is none since the mesh was enabled or restored
 }
@@ -88,7 +88,7 @@ func scanMeshNode(row store.Scanner, other ...any) (m meshNode, err error) {
 	return m, err
 }
 
-// getMeshNode returns the state of a node with any status.
+// getMeshNode returns the mesh state of a node, even if the node is not active.
 func getMeshNode(tx *store.Tx, nodeID string) (meshNode, error) {
 	m, err := scanMeshNode(tx.QueryRow(`
 		SELECT `+meshNodeColumns+` FROM nodes n LEFT JOIN node_mesh m ON m.node_id = n.id WHERE n.id = $1`, nodeID))

@@ -17,8 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A new key or endpoint makes all peers of a node fetch their documents, so a node
-// may report changeBurst changes at once, and then one per changeInterval.
+// When a node's key or endpoint changes, all of its peers must fetch their mesh
+// configuration ([api.PeersDocument]) again. These changes are therefore rate limited: a
+// node may report changeBurst changes at once, and then one per changeInterval.
 const (
 	changeBurst    = 10
 	changeInterval = 5 * time.Minute
@@ -37,8 +38,9 @@ type report struct {
 	Health   *api.MeshHealth  `json:"health,omitempty"`
 	Driver   string           `json:"driver,omitempty"`
 	MTU      int              `json:"mtu,omitempty"`
-	// Drift describes how the node differs from the document with that cursor. It is
-	// set only after a restore, when nodes keep using an earlier document.
+	// Drift describes how the node's address or peers differ from the server's
+	// [api.PeersDocument]. It is set only while automatic changes are paused after a
+	// server restore, when nodes keep using the configuration that they already had.
 	Drift string `json:"drift,omitempty"`
 }
 
@@ -211,8 +213,8 @@ func describeHealth(h *api.MeshHealth) string {
 	return cmp.Or(h.Message, string(h.Reason), string(api.MeshUnavailable))
 }
 
-// savePeerStatus replaces the status of m's peers. names maps their IDs to their
-// names. It ignores the status of other nodes.
+// savePeerStatus replaces the stored status of m's peers. names maps each peer's node ID
+// to its name. Reported entries for nodes that are not in names are ignored.
 func savePeerStatus(tx *store.Tx, m meshNode, reported []api.MeshPeerStatus, names map[string]string) error {
 	var previous map[string]peerStatus
 	err := tx.QueryRow(`SELECT peer_status FROM node_mesh WHERE node_id = $1`, m.id).Scan(store.JSON(&previous))

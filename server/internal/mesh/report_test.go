@@ -24,12 +24,12 @@ func unreachable(reason api.PeerReason) func(*api.MeshReport) {
 
 func TestKeysAreUnique(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		office, key := f.add("office", memberSettings), servertest.MeshKey(f.home.ID)
+		office, key := f.addMeshNode("office", memberSettings), servertest.MeshKey(f.home.ID)
 		f.wantNotified("", "", func() {
 			f.wantError(office.TryReportMesh(t, withKey(key)), api.Conflict, "generate a new key")
 			f.home.ReportMesh(t, withKey(""))
 		})
-		f.wantEqual("key", f.get(f.home).PublicKey, key)
+		f.wantEqual("key", f.getNodeMesh(f.home).PublicKey, key)
 
 		// A node outside the mesh cannot reserve a key, or become a peer.
 		outside, next := f.join("outside"), servertest.MeshKey("next")
@@ -89,7 +89,7 @@ func TestKeyAndEndpointChangesAreRateLimited(t *testing.T) {
 			f.wantError(changeKey(10), api.Overloaded, "too often")
 			f.vps.ReportMesh(t, move)
 		})
-		f.wantEqual("the rest of the report", f.get(f.vps).MTU, 1000)
+		f.wantEqual("the rest of the report", f.getNodeMesh(f.vps).MTU, 1000)
 		f.Clock.Advance(5 * time.Minute)
 		f.wantNotified("home", "", func() { f.vps.ReportMesh(t, move) })
 		f.wantError(changeKey(10), api.Overloaded, "too often")
@@ -98,7 +98,7 @@ func TestKeyAndEndpointChangesAreRateLimited(t *testing.T) {
 
 func TestReportsAreSanitized(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		office := f.add("office", memberSettings)
+		office := f.addMeshNode("office", memberSettings)
 		f.vps.ReportMesh(t, nil)
 		hostile := "\x1b[31m\x00a\nb" + strings.Repeat("x", 2*api.MaxMessage)
 		f.home.ReportMesh(t, func(r *api.MeshReport) {
@@ -111,11 +111,11 @@ func TestReportsAreSanitized(t *testing.T) {
 			}
 		})
 		clean := func(limit int) string { return api.Truncate("a b"+strings.Repeat("x", limit), limit) }
-		got := f.get(f.home)
+		got := f.getNodeMesh(f.home)
 		f.wantEqual("health", got.Health,
 			&api.MeshHealth{Reason: api.MeshReason(clean(40)), Message: clean(api.MaxMessage)})
 		f.wantEqual("driver and MTU", []any{got.Driver, got.MTU}, []any{clean(40), 0})
-		f.wantEqual("stored status", f.column(`SELECT peer_status FROM node_mesh WHERE node_id = $1`, f.home.ID),
+		f.wantEqual("stored status", f.queryJoined(`SELECT peer_status FROM node_mesh WHERE node_id = $1`, f.home.ID),
 			fmt.Sprintf(`{%q:{"state":"unreachable","reason":"NoHandshake","message":%q,"since":%d}}`,
 				f.vps.ID, clean(api.MaxPeerMessage), f.Clock.Now().UnixMilli()))
 		f.wantEqual("other tunnel",
@@ -125,10 +125,10 @@ func TestReportsAreSanitized(t *testing.T) {
 
 func TestEvents(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.add("office", memberSettings)
+		f.addMeshNode("office", memberSettings)
 		wantEvents := func(want string) {
 			t.Helper()
-			f.wantEqual("events", f.column(`SELECT kind || ': ' || message FROM events WHERE kind LIKE 'mesh%'`), want)
+			f.wantEqual("events", f.queryJoined(`SELECT kind || ': ' || message FROM events WHERE kind LIKE 'mesh%'`), want)
 			f.Exec(t, `DELETE FROM events`)
 		}
 		wantEvents("mesh_configured: enabled, mesh_configured: enabled, mesh_configured: enabled as a gateway")
@@ -142,6 +142,7 @@ func TestEvents(t *testing.T) {
 		f.home.ReportMesh(t, nil)
 		wantEvents("mesh_peers_recovered: home, office")
 
+		// A node that has reached its hourly event limit causes no more events.
 		f.Exec(t, `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000)
 			INSERT INTO events (id, at, kind, node_id, app_id, subject, message, app)
 			SELECT 'evt_' || i, $2, 'flood', $1, '', '', '', '' FROM n`, f.vps.ID, f.Clock.Now().UnixMilli())
@@ -221,8 +222,8 @@ func TestTunnelStatus(t *testing.T) {
 
 func TestListTunnels(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.add("second", gatewaySettings)
-		f.add("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
+		f.addMeshNode("second", gatewaySettings)
+		f.addMeshNode("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
 		since := f.Clock.Now()
 		for range 2 {
 			f.vps.ReportMesh(t, func(r *api.MeshReport) { r.Peers[0].Endpoint = "198.51.100.1:4000" })
@@ -256,6 +257,6 @@ func TestListTunnels(t *testing.T) {
 		page, err := f.Mesh.ListNodes(f.ctx,
 			api.ListMeshNodesRequest{PageRequest: api.PageRequest{After: "edge", Limit: 1}})
 		f.must(page, err)
-		f.wantEqual("page of nodes", page, api.Page[api.NodeMesh]{Items: []api.NodeMesh{f.get(f.home)}, Next: "home"})
+		f.wantEqual("page of nodes", page, api.Page[api.NodeMesh]{Items: []api.NodeMesh{f.getNodeMesh(f.home)}, Next: "home"})
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// revokedDuringPause reports whether the fleet is paused after a restore and, if so,
-// returns the IDs of the nodes that were revoked or have left since then.
+// revokedDuringPause reports whether automatic changes are paused after a server restore
+// and, if so, returns the IDs of the nodes that were revoked or have left since then.
 func revokedDuringPause(tx *store.Tx) (paused bool, ids []string, err error) {
 	since, err := fleetpause.Since(tx)
 	if err != nil || since.IsZero() {
@@ -32,7 +32,7 @@ func ResetAfterRestore(tx *store.Tx) error {
 	if _, err := tx.Exec(`UPDATE node_mesh SET report = '', peer_status = '' WHERE address <> ''`); err != nil {
 		return fmt.Errorf("reset mesh reports: %w", err)
 	}
-	_, err := node.Peers.BumpCursors(tx, `TRUE`)
+	_, err := node.Peers.BumpCursorsWhere(tx, `TRUE`)
 	return err
 }
 
@@ -65,8 +65,8 @@ func describeDrift(r api.MeshReport, d api.PeersDocument) string {
 	return fmt.Sprintf("the mesh peers will change: %d added, %d removed", added, len(removed))
 }
 
-// Differences returns the nodes whose reported settings differ from the stored ones
-// and, after a restore, those whose address or peers differ.
+// Differences returns the nodes whose reported mesh settings differ from the stored
+// settings. After a server restore, it also returns nodes whose address or peers differ.
 func Differences(tx *store.Tx) (items []api.Difference, err error) {
 	nodes, err := queryMeshNodes(tx, `m.report <> ''`)
 	for _, m := range nodes {

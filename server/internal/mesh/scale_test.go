@@ -13,7 +13,8 @@ import (
 )
 
 // insertNodes adds n mesh nodes directly to the database, with IDs, keys and
-// addresses that are at least as long as real ones. They are not in gateway_nodes.
+// addresses that are at least as long as real ones. It adds no rows to the
+// gateway_nodes table.
 func (f *fixture) insertNodes(n int, settings api.MeshSettings) {
 	first := 100000 + f.Count(f.t, `FROM nodes`)
 	f.Exec(f.t, fmt.Sprintf(`WITH RECURSIVE n (i) AS (SELECT %d UNION ALL SELECT i + 1 FROM n WHERE i < %d)
@@ -27,7 +28,7 @@ func (f *fixture) insertNodes(n int, settings api.MeshSettings) {
 
 func TestAddingANodeUpdatesOnlyItsPeers(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		f.add("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
+		f.addMeshNode("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
 		f.insertNodes(997, memberSettings)
 		a := f.join("new")
 		f.wantEqual("nodes", f.summary().Nodes, 1000)
@@ -35,13 +36,13 @@ func TestAddingANodeUpdatesOnlyItsPeers(t *testing.T) {
 		a.PutMesh(t, memberSettings)
 		a.ReportMesh(t, nil)
 		f.wantEqual("updated nodes",
-			f.column(`SELECT name FROM nodes WHERE peers_cursor + routes_cursor > 0`), "new, vps")
+			f.queryJoined(`SELECT name FROM nodes WHERE peers_cursor + routes_cursor > 0`), "new, vps")
 		f.wantPeers(a, "vps")
 		f.wantEqual("peers of the gateway", len(f.vps.FetchPeers(t).Peers), 1000)
 	})
 }
 
-func TestLargestMesh(t *testing.T) {
+func TestMeshAtMaximumSize(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
@@ -51,9 +52,9 @@ func TestLargestMesh(t *testing.T) {
 	f.insertNodes(api.MaxMeshNodes-2-(api.MaxMeshGateways-1), large)
 	large.Gateway, large.GatewayLabels = true, api.Labels{"site": "x"}
 	f.insertNodes(api.MaxMeshGateways-1, large)
-	f.wantError(f.tryPut(f.join("extra"), memberSettings), api.Conflict, "maximum of 2500 nodes")
+	f.wantError(f.tryPutMesh(f.join("extra"), memberSettings), api.Conflict, "maximum of 2500 nodes")
 	f.home.PutIngress(t, api.IngressSettings{Enabled: true})
-	f.wantError(f.tryPut(f.home, gatewaySettings), api.Conflict, "maximum of 32 gateways")
+	f.wantError(f.tryPutMesh(f.home, gatewaySettings), api.Conflict, "maximum of 32 gateways")
 
 	wantFits := func(name string, v any) {
 		t.Helper()

@@ -13,7 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// nodeStatus is a meshNode with its presence and the status of its peers.
+// nodeStatus is a meshNode with its presence (whether the node is online) and the
+// status of its peers.
 type nodeStatus struct {
 	meshNode
 	presence api.Presence

@@ -27,8 +27,8 @@ func (m meshNode) isPeer(other meshNode) bool {
 	return m.serves(other) || other.serves(m) || m.sharesChallenges(other)
 }
 
-// peerEntry returns the entry for other in m's peers document, or the zero value
-// if it has none.
+// peerEntry returns the entry for other in m's [api.PeersDocument], or the zero
+// value if there is no such entry.
 func (m meshNode) peerEntry(other meshNode) api.MeshPeer {
 	if other.publicKey == "" || !m.isPeer(other) {
 		return api.MeshPeer{}
@@ -39,13 +39,15 @@ func (m meshNode) peerEntry(other meshNode) api.MeshPeer {
 	}
 }
 
-// servedNode is a row of the table gateway_nodes.
+// servedNode records that a gateway serves the routes of a node. It is a row of the
+// table gateway_nodes.
 type servedNode struct{ gatewayID, nodeID string }
 
 // plan holds the effects of a change to one node.
 type plan struct {
 	added, removed []servedNode
-	// IDs of the nodes whose peers and routes documents change.
+	// IDs of the nodes whose [api.PeersDocument] or [api.RoutesDocument] changes,
+	// respectively.
 	peersChanged, routesChanged []string
 }
 

@@ -9,7 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// tunnel is a pair of peers. The node end may be a gateway too.
+// tunnel is a WireGuard connection between a gateway and another node, which may also
+// be a gateway.
 type tunnel struct{ gateway, node *nodeStatus }
 
 // tunnels yields each pair of peers once, sorted by gateway and node. nodes must be
@@ -30,8 +31,8 @@ func tunnels(nodes []*nodeStatus) iter.Seq[tunnel] {
 }
 
 // isGatewayEndOf reports whether m has a tunnel to other and is listed as its gateway
-// end. If both nodes serve each other, or neither does, the gateway end is the node
-// whose name sorts first.
+// end. That is the node that serves the other's routes. If both do, or neither does,
+// it is the node whose name sorts first.
 func (m meshNode) isGatewayEndOf(other meshNode) bool {
 	serves, served := m.serves(other), other.serves(m)
 	if serves != served {
@@ -94,7 +95,8 @@ func (n *nodeStatus) statusOf(peer *nodeStatus) peerStatus {
 	return peerStatus{State: api.PeerConnecting}
 }
 
-// severity ranks a status. A missing handshake is less informative than its cause.
+// severity ranks a status; the higher of two is reported. A missing handshake ranks
+// below other failures, because they are more specific.
 func (s peerStatus) severity() int {
 	switch {
 	case s.State == api.PeerConnected:

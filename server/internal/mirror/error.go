@@ -47,9 +47,9 @@ func storeError(err error) error {
 	return permanentError("cannot store the image: " + err.Error())
 }
 
-// describe explains a failed attempt to copy from a host, and reports whether another
-// attempt may succeed.
-func describe(err error, host string) (message string, transient bool) {
+// describeCopyError explains a failed attempt to copy an image from the registry at
+// host, and reports whether another attempt may succeed.
+func describeCopyError(err error, host string) (message string, transient bool) {
 	if e, ok := errors.AsType[permanentError](err); ok {
 		return e.Error(), false
 	}
@@ -80,20 +80,21 @@ func describe(err error, host string) (message string, transient bool) {
 	return image.DescribeError(err), response.StatusCode >= 500 || response.StatusCode == http.StatusRequestTimeout
 }
 
-// A monitor observes the responses of a registry.
-type monitor struct {
+// A responseMonitor is an [http.RoundTripper] that resets the stall timer and records
+// the Retry-After header whenever the source registry responds.
+type responseMonitor struct {
 	next       http.RoundTripper
-	stall      *time.Timer  // reset by each response
+	stall      *time.Timer  // cancels the attempt after stallTimeout
 	retryAfter atomic.Int64 // Retry-After of the latest response, as a time.Duration
 }
 
-func (m *monitor) wrap(next http.RoundTripper) http.RoundTripper {
+func (m *responseMonitor) wrap(next http.RoundTripper) http.RoundTripper {
 	m.next = next
 	return m
 }
 
 // RoundTrip implements [http.RoundTripper].
-func (m *monitor) RoundTrip(r *http.Request) (*http.Response, error) {
+func (m *responseMonitor) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := m.next.RoundTrip(r)
 	if err == nil {
 		m.stall.Reset(stallTimeout)

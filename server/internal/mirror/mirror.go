@@ -37,7 +37,8 @@ type Copier struct {
 	registry *registry.Service
 }
 
-// New returns a Copier that uses the logins and transport of images.
+// New returns a Copier that reaches other registries with the registry logins and HTTP
+// transport of the image service.
 func New(images *image.Service, builtin *registry.Service) *Copier {
 	return &Copier{images: images, registry: builtin}
 }
@@ -58,7 +59,7 @@ type Request struct {
 //
 // Blobs are streamed, and skipped if the repository has them, so another call resumes
 // an interrupted copy. Transient failures are retried. The error is meant for
-// operators, and never quotes a response.
+// operators, and never includes the text of a registry's response.
 func (c *Copier) Copy(ctx context.Context, req Request) (digest string, err error) {
 	source, err := reference.ParseDockerRef(req.Source) // has either a tag or a digest
 	if err != nil {
@@ -72,7 +73,7 @@ func (c *Copier) Copy(ctx context.Context, req Request) (digest string, err erro
 		if ctx.Err() != nil {
 			return "", ctx.Err()
 		}
-		message, transient := describe(err, reference.Domain(source))
+		message, transient := describeCopyError(err, reference.Domain(source))
 		retryAfter := time.Duration(a.retryAfter.Load())
 		if retryAfter > maxRetryAfter {
 			return "", fmt.Errorf("%s; the registry asks to retry after %s", message, retryAfter)
@@ -94,7 +95,7 @@ func (c *Copier) Copy(ctx context.Context, req Request) (digest string, err erro
 type attempt struct {
 	*Copier
 	Request
-	monitor
+	responseMonitor
 	source  name.Repository
 	options []remote.Option
 }
@@ -158,7 +159,9 @@ func (a *attempt) copyChildren(ctx context.Context, content []byte, depth int) (
 		return nil, errUnsupported
 	}
 	original := slices.Clone(index.Manifests)
-	index.Manifests = slices.DeleteFunc(index.Manifests, func(d v1.Descriptor) bool { return !a.wants(d.Platform) })
+	index.Manifests = slices.DeleteFunc(index.Manifests, func(d v1.Descriptor) bool {
+		return !a.shouldCopyPlatform(d.Platform)
+	})
 	if len(index.Manifests) == 0 {
 		platforms := "Linux"
 		if len(a.Platforms) > 0 {
@@ -173,7 +176,7 @@ func (a *attempt) copyChildren(ctx context.Context, content []byte, depth int) (
 		if err != nil {
 			return nil, err
 		}
-		if stored.Digest != child.Digest.String() { // a nested index lost entries
+		if stored.Digest != child.Digest.String() { // entries of a nested index were omitted
 			changed, child.Size, child.Data = true, stored.Size, nil
 			if child.Digest, err = v1.NewHash(stored.Digest); err != nil {
 				return nil, err
@@ -186,10 +189,10 @@ func (a *attempt) copyChildren(ctx context.Context, content []byte, depth int) (
 	return json.Marshal(index)
 }
 
-// wants reports whether to copy an entry of an index. It omits attestations, whose OS
-// is "unknown", and includes every variant of an architecture, because the variant is
-// chosen by each node's container engine.
-func (r Request) wants(p *v1.Platform) bool {
+// shouldCopyPlatform reports whether to copy an entry of an index. It omits
+// attestations, whose OS is "unknown", and includes every variant of an architecture,
+// because the variant is chosen by each node's container engine.
+func (r Request) shouldCopyPlatform(p *v1.Platform) bool {
 	if p == nil {
 		return true
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Document identifies a document that agents refetch when its cursor (a version
-// number) changes. Its value is the name of the cursor's column in the nodes
+// Document identifies a set of data that an agent fetches from the server, such as its
+// secrets or routes. The agent fetches it again when its cursor (a version number)
+// changes. The value of a Document is the name of the cursor's column in the nodes
 // table.
 type Document string
 
@@ -58,9 +59,10 @@ func (d Document) BumpCursorsOf(tx *store.Tx, hub *nudge.Hub, nodes []Row) error
 	return nil
 }
 
-// BumpCursors advances the cursor for d of the active machines that match an SQL
-// condition, whose parameters start at $2. It returns their IDs without notifying them.
-func (d Document) BumpCursors(tx *store.Tx, condition string, args ...any) ([]string, error) {
+// BumpCursorsWhere advances the cursor for d on every node that matches both
+// [IsActiveMachine] and an SQL condition, whose parameters start at $2. It returns the
+// IDs of those nodes, but does not notify them.
+func (d Document) BumpCursorsWhere(tx *store.Tx, condition string, args ...any) ([]string, error) {
 	rows, err := tx.Query(d.bumpStatement()+`WHERE `+IsActiveMachine+` AND `+condition+` RETURNING id`,
 		append([]any{tx.Now.UnixMilli()}, args...)...)
 	if err != nil {
@@ -73,7 +75,8 @@ func (d Document) BumpCursors(tx *store.Tx, condition string, args ...any) ([]st
 	return ids, err
 }
 
-// bumpStatement advances a cursor to at least $1, the current time, so that a
+// bumpStatement returns an UPDATE statement without a WHERE clause. The statement
+// advances a cursor to at least $1, the current time in milliseconds, so that a
 // database restored from a backup does not reuse a value that the agent has seen.
 func (d Document) bumpStatement() string {
 	return fmt.Sprintf(`UPDATE nodes SET %[1]s = CASE WHEN %[1]s >= $1 THEN %[1]s + 1 ELSE $1 END `, d)

@@ -99,7 +99,8 @@ func EncryptionKey(tx *store.Tx, id, keyHash string) (*ecdh.PublicKey, error) {
 
 // LookupSigningKey returns the identity key with the given hash and the node it
 // belongs to, or [api.NodeUnknown]. It does not check that the key is unexpired or
-// that its CA is still trusted; the caller must check c.ExpiresAt and c.CA.
+// that its CA is still trusted; the caller must check the ExpiresAt and CA fields
+// of the result.
 func (s *Service) LookupSigningKey(ctx context.Context, hash string) (auth.Caller, ed25519.PublicKey, error) {
 	k, err := signingKeys.Get(ctx, s.store, hash, loadSigningKey)
 	if err != nil {

@@ -49,7 +49,7 @@ func (s *Service) List(ctx context.Context, req api.ListNodesRequest) (page api.
 		if err != nil {
 			return err
 		}
-		if filtered { // in the order of the search, whatever the database's collation
+		if filtered { // use the same order as s.search, regardless of the database's collation
 			slices.SortFunc(nodes, func(a, b api.Node) int { return cmp.Compare(sortKey(a), sortKey(b)) })
 		}
 		page, err = store.Paginate(nodes, req.PageLimit(), sortKey)

@@ -36,7 +36,9 @@ type Row struct {
 	Kind     api.NodeKind
 	Status   api.NodeStatus
 	Labels   api.Labels
-	Tier     *int // privilege level allowed for commands, after applying settings; nil if unknown
+	// Tier is the highest privilege level of the commands that the node accepts: the
+	// lower of the agent's own limit and the limit in its settings. It is nil if unknown.
+	Tier *int
 
 	Availability api.Availability
 	Ingress      bool // whether ingress is enabled
@@ -104,7 +106,7 @@ func (r Row) CheckMachine() error {
 }
 
 // IsActiveMachine is an SQL condition for the rows of the nodes table that can be
-// given work. Kubernetes clusters never are.
+// given work. It excludes Kubernetes clusters, which only report their inventory.
 const IsActiveMachine = `status = 'active' AND kind = 'machine'`
 
 // ListActiveMachines returns the active machines, sorted by name.

@@ -10,7 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// Fleet operations look up each node, so a table scan would make them quadratic.
+// Node queries must use indexes. Fleet-wide operations run one lookup per node, so a
+// table scan would make them quadratic.
 func TestLookupsUseIndexes(t *testing.T) {
 	// Use a small LIMIT. Without table statistics, PostgreSQL estimates that a
 	// page of the normal size covers half of the matching rows, and may skip the

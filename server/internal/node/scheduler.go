@@ -18,7 +18,8 @@ const selectSchedulerNodes = `
 // SchedulerNodes returns the active machines with the given IDs, or all of
 // them if there are no IDs, sorted by name. The caller fills in
 // [scheduler.Node.Lost] and the fields that describe apps. After a server
-// restart, a node that was online remains so until it has had time to reconnect.
+// restart, a node that was online is still reported as online until it has had
+// time to reconnect.
 func (s *Service) SchedulerNodes(tx *store.Tx, ids ...string) ([]scheduler.Node, error) {
 	var args []any
 	query := selectSchedulerNodes + store.AndIn(&args, "id", ids) + ` ORDER BY name`

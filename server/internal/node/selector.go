@@ -23,9 +23,9 @@ func (r Row) Matches(sel api.NodeSelector) bool {
 }
 
 // Select returns the active machines that match any of the selectors, which must
-// list nodes by ID. They are sorted by name and have only their ID, name and labels,
-// which must not be modified. It is several times faster than [ListActiveMachines],
-// for use in write transactions.
+// list nodes by ID. The rows are sorted by name, and only their ID, name and labels are
+// set. Rows can share a label map, so callers must not modify the labels. Select is
+// several times faster than [ListActiveMachines], which matters in write transactions.
 func Select(tx *store.Tx, selectors ...api.NodeSelector) (nodes []Row, err error) {
 	var filter store.Filter
 	var named []string

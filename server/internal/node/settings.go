@@ -14,9 +14,10 @@ import (
 const (
 	// globalSettings is an SQL expression for the settings shared by all nodes.
 	globalSettings = `COALESCE((SELECT value FROM settings WHERE name = 'nodes'), '{}')`
-	// maxClusterTier is an SQL expression for the highest tier in a cluster's config.
-	// A restore may have undone a narrowing of the scope, so clusters collect nothing
-	// until an operator resumes the fleet.
+	// maxClusterTier is an SQL expression for the highest access tier that the config of
+	// a Kubernetes cluster may have. Restoring a backup may undo an operator's
+	// restriction on what a cluster collects, so after a restore the limit is tier 0
+	// (collect no resources) until an operator resumes the fleet.
 	maxClusterTier = `CASE WHEN kind <> 'kubernetes' THEN NULL WHEN ` + fleetpause.PausedSQL + ` THEN 0
 		ELSE COALESCE(tier, 0) END`
 	// settingsColumns selects the fields of layeredSettings from nodes.

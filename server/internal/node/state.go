@@ -18,7 +18,7 @@ type agentState struct {
 	allowSigned  bool
 	configDigest string
 
-	commands, secrets, access, routes, peers, upgrade int64 // cursors
+	commands, secrets, access, routes, peers, upgrade int64 // cursors (change counters)
 }
 
 // agentStates is keyed by node ID.

@@ -8,12 +8,12 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Totals holds the numbers of nodes that have not been removed.
+// Totals holds node counts, grouped in several ways. Removed nodes are not counted.
 type Totals struct {
 	ByStatus    map[api.NodeStatus]map[api.Presence]int
-	ByTransport map[string]int // of the active nodes that are online
+	ByTransport map[string]int // counts only active nodes that are online
 
-	// The other fields count only active machines.
+	// The following fields count only active machines, not Kubernetes clusters.
 	ByAvailability map[api.Availability]int
 	ByAgentVersion map[string]int
 	ByUpgradeState map[api.UpgradeState]int

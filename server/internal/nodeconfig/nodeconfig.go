@@ -89,8 +89,9 @@ func (s *Service) PutSettings(ctx context.Context, req api.PutSettingsRequest) (
 	})
 }
 
-// PutNodeSettings implements [api.PutNodeSettings]. A cluster keeps its scope. The
-// errors are those of [Service.Replace], and [api.Invalid] for a different scope.
+// PutNodeSettings implements [api.PutNodeSettings]. It returns the errors of
+// [Service.Replace], or [api.Invalid] if the request would change the inventory scope
+// of a Kubernetes cluster (its tier, paused collectors or excluded namespaces).
 func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRequest) (n api.Node, err error) {
 	err = idempotency.Mutate(ctx, s.store, &n, func(tx *store.Tx) error {
 		if n, err = s.nodes.Load(tx, req.Node); err != nil {
@@ -111,8 +112,9 @@ func (s *Service) PutNodeSettings(ctx context.Context, req api.PutNodeSettingsRe
 	return n, err
 }
 
-// withStoredScope returns s with the scope settings of a cluster. s may omit or repeat
-// them, so that a client can send back what it has read, but it may not change them.
+// withStoredScope returns s with the cluster's stored inventory scope settings. s may
+// omit those settings or repeat their current values, so that a client can send back
+// what it has read. Any other value is an error.
 func withStoredScope(cluster api.Node, s api.Settings) (api.Settings, error) {
 	stored, scope := cluster.Settings, inventory.Scope(cluster)
 	requested := s.InventoryScope(api.KubeTierWorkloads)

@@ -90,7 +90,9 @@ func (s *Service) Run(ctx context.Context) {
 	for {
 		due, wait, err := s.dueChannels(ctx)
 		s.pauseOnError(ctx, err)
-		if s.cfg.Store.Bus().Shared() { // another server may crash between its commit and its nudge
+		// With several servers, also poll: another server may queue a message and crash
+		// before it notifies this one.
+		if s.cfg.Store.Bus().Shared() {
 			wait = min(wait, minBackoff)
 		}
 		for _, name := range due {
@@ -135,7 +137,8 @@ func (s *Service) pauseOnError(ctx context.Context, err error) {
 const (
 	hasPending = `EXISTS (SELECT 1 FROM notifications WHERE channel = name)`
 	// isDue takes the current time as $1 and maxBackoff as $2, in milliseconds. An
-	// attempt is more than maxBackoff away only if the clock was set back.
+	// attempt that is more than maxBackoff in the future also counts as due, because
+	// that happens only if the clock was set back.
 	isDue = `(next_attempt_at <= $1 OR next_attempt_at - $1 > $2)`
 )
 

@@ -83,8 +83,8 @@ func (f *fixture) enqueue(n int) {
 	}
 }
 
-// expectSentWithin waits for some seconds and checks the messages sent to host since the
-// last check.
+// expectSentWithin advances the clock by the given number of seconds and checks the
+// delivery attempts to host since the last check, including failed attempts.
 func (f *fixture) expectSentWithin(seconds int, host string, want ...string) {
 	f.t.Helper()
 	for range seconds {

@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Text that must not leak into an error contains "canary".
+// In these tests, the word "canary" marks text that must not leak into an error.
 const slackToken = "T00000000-B00000000-canarycanarycanarycanary"
 
 var injectionMessage = Message{
@@ -52,7 +52,7 @@ func wantContent(t *testing.T, got string, parts ...string) {
 	}
 }
 
-func TestHTTPServices(t *testing.T) {
+func TestSendToWebhookSlackAndNtfy(t *testing.T) {
 	for _, tt := range []struct {
 		url, response string
 		want          []string
@@ -144,7 +144,7 @@ func TestEmail(t *testing.T) {
 	}
 }
 
-func TestInvalidURLIsNotQuoted(t *testing.T) {
+func TestInvalidURLErrorOmitsTheURL(t *testing.T) {
 	for _, url := range []string{
 		"canary", "canary://x", "https://x/canary", "ntfy://x:canary/y", "ntfy://x/y?canary=1",
 		"ntfy://x/y?priority=canary", "ntfy://x/y?skiptlsverify=yes", "slack://canary", "generic:canary",

@@ -15,8 +15,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/bus"
 )
 
-// recheckInterval is how often [Hub.WaitWhile] checks without a nudge if there can be
-// other servers. A server that crashes just after a commit does not send its nudges.
+// recheckInterval is how often [Hub.WaitWhile] polls when several servers may share
+// the database. Polling is needed because another server can crash after it commits a
+// change but before it sends the nudge.
 const recheckInterval = 5 * time.Second
 
 // Hub delivers nudges on this server and relays them to the others.
@@ -130,7 +131,7 @@ func (h *Hub) notifyAll() {
 	}
 }
 
-// Tx is a write transaction of package store.
+// Tx is the part of a write transaction (store.Tx) that [Hub.Revoke] uses.
 type Tx interface {
 	Publish(topic, payload string)
 	AfterCommit(func())
@@ -166,7 +167,7 @@ func (h *Hub) Close() {
 	h.topics = nil
 }
 
-// coalesceDelay is the minimum time between two calls by [Hub.RunOnChange].
+// coalesceDelay is the minimum time between two calls of fn in [Hub.RunOnChange].
 const coalesceDelay = 100 * time.Millisecond
 
 // RunOnChange calls fn at the start, after notifications on the topics, and whenever

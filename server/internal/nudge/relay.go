@@ -7,7 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/bus"
 )
 
-// Bus topics. The payload is a nudge's topic, or a node ID.
+// Topics on the message bus between servers. The payload of nudgeTopic is the argument
+// of [Hub.Nudge]. The payload of the other topics is a node ID.
 const (
 	nudgeTopic  = "nudge"
 	revokeTopic = "revoke"
@@ -18,15 +19,16 @@ const (
 // streams.
 const maxConcurrentNudges = 4
 
-// relay delivers the nudges of other servers. It queues the nudges for streams,
-// because sending one may read the database, which a bus handler must not do.
+// relay delivers the nudges (change notifications) that other servers publish. It
+// queues those for agents' event streams, because sending a nudge on a stream may
+// read the database, which a bus handler must not do.
 type relay struct {
 	hub    *Hub
 	queued chan struct{} // signals that nodes is not empty
 	missed chan struct{} // signals that every stream must be nudged
 
 	mu    sync.Mutex
-	nodes map[string]bool
+	nodes map[string]bool // IDs of the nodes that have a queued nudge
 }
 
 func newRelay(h *Hub) *relay {
@@ -68,8 +70,9 @@ func (r *relay) takeQueued() (conns []*conn) {
 	return conns
 }
 
-// run nudges streams until ctx is done. Single nudges have their own loop, so that
-// they do not wait for a pass over all streams.
+// run nudges streams until ctx is done. Nudges for individual nodes have their own
+// loop, so that they are not delayed while nudgeAll's request to nudge every stream
+// is being handled.
 func (r *relay) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentNudges)

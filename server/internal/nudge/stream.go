@@ -52,11 +52,11 @@ func newStreams(b *bus.Bus, maxAge time.Duration) *Streams {
 	return streams
 }
 
-// replaceElsewhere closes the node's streams on other servers. It then waits for
-// earlier bus messages to be delivered, so that the announcement of an older stream
-// cannot close the new one. If a server misses the message, its old stream stays
-// open, which is harmless.
-func (s *Streams) replaceElsewhere(ctx context.Context, node string) {
+// closeOnOtherServers closes the node's streams on other servers by publishing a
+// bus message. It then waits for earlier bus messages to be delivered, so that the
+// message published for an older stream cannot close the new stream. If a server misses
+// the message, its old stream stays open, which is harmless.
+func (s *Streams) closeOnOtherServers(ctx context.Context, node string) {
 	s.bus.Publish(streamTopic, node)
 	_ = s.bus.Sync(ctx)
 }
@@ -73,7 +73,7 @@ type CursorSource interface {
 //
 // If Serve returns an error, it has not written a response.
 func (s *Streams) Serve(w http.ResponseWriter, r *http.Request, node string, cursors CursorSource) error {
-	s.replaceElsewhere(r.Context(), node)
+	s.closeOnOtherServers(r.Context(), node)
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	c := &conn{

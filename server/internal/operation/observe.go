@@ -9,7 +9,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Observe wraps an observer so that its commands also advance their operations.
+// Observe wraps an observer so that a change to a command's state also updates the
+// operation that the command belongs to.
+//
 // The wrapped observer runs first, so it may change the operation with [Save] or
 // end it with [Service.Finish].
 func (s *Service) Observe(o command.SecretObserver) command.SecretObserver { return observer{o, s} }

@@ -1,9 +1,10 @@
 // Package operation tracks requests that act on a database, a volume or a backup.
 //
-// The package that handles a request queues all of its commands, which a node runs
-// in order within a lane, and passes their IDs to [Create]. If the commands'
-// observer is wrapped with [Service.Observe], the operation then succeeds once all
-// of them have succeeded, and ends as soon as one of them does not succeed.
+// The package that handles a request queues all of the request's commands and passes
+// their IDs to [Create]. A node runs commands in order if they are in the same lane (a
+// serial queue). If the [command.Observer] that handles their results is wrapped with
+// [Service.Observe], the operation succeeds once all of the commands have succeeded,
+// and ends as soon as one of them does not succeed.
 package operation
 
 import (

@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Service ends operations and serves them to operators.
+// Service starts and finishes operations, and implements their API endpoints.
 type Service struct {
 	store *store.Store
 	hub   *nudge.Hub
@@ -23,8 +23,9 @@ func New(st *store.Store, hub *nudge.Hub, nodes *node.Service) *Service {
 	return &Service{store: st, hub: hub, nodes: nodes}
 }
 
-// Start runs begin, which creates an operation, as the audited transaction of a
-// request. It then waits up to wait for the operation to end.
+// Start calls begin, which must create an operation, in the transaction that also
+// records the API request in the audit log. It then waits until the operation ends or
+// the wait duration elapses.
 func (s *Service) Start(
 	ctx context.Context, wait api.Wait, begin func(*store.Tx) (api.Operation, error),
 ) (res api.OperationResponse, err error) {

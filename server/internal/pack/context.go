@@ -26,9 +26,9 @@ const (
 type ContextOptions struct {
 	// Settings select the strategy and the Dockerfile.
 	Settings api.BuildSettings
-	// ExternalDockerfile is the local path of a Dockerfile outside the directory, whose
-	// content is in Settings. It is used only to find that Dockerfile's own ignore
-	// file.
+	// ExternalDockerfile is the local path of a Dockerfile outside the build context.
+	// Settings already holds the Dockerfile's content, so the path is used only to find
+	// DOCKERFILE.dockerignore.
 	ExternalDockerfile string
 	// PrivateFiles are the local paths of files that hold secrets. They are treated
 	// like .env files.
@@ -169,7 +169,7 @@ func resolveLinks(paths []string) map[string]bool {
 type contextWalker struct {
 	*walker
 	contextRules
-	private        map[string]bool // paths without symbolic links
+	private        map[string]bool // set of ContextOptions.PrivateFiles, with symbolic links resolved
 	bytes, entries int64
 }
 
@@ -187,7 +187,7 @@ func (c *contextWalker) visit(name, path string, entry fs.DirEntry) error {
 	if err != nil {
 		return err
 	}
-	if err := c.count(info); err != nil {
+	if err := c.countAndCheckLimits(info); err != nil {
 		return err
 	}
 	switch kind := entry.Type(); {
@@ -219,8 +219,8 @@ func (c *contextWalker) acceptPrivateFile(name string) bool {
 	return c.usesDockerfile
 }
 
-// count enforces the size limits.
-func (c *contextWalker) count(info fs.FileInfo) error {
+// countAndCheckLimits adds an entry to the totals and fails if they exceed a limit.
+func (c *contextWalker) countAndCheckLimits(info fs.FileInfo) error {
 	if info.Mode().IsRegular() {
 		c.bytes += info.Size()
 	}

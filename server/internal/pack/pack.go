@@ -65,8 +65,9 @@ func Dir(ctx context.Context, dir string) (*Archive, error) {
 // Mount archives the file or directory at path for use as a mount. It is like
 // [Dir], but preserves permission bits and accepts an empty directory.
 //
-// If path is inside the project directory, rel is its slash-separated location
-// there, and the project's ignore file also applies to a directory's contents.
+// If path is inside the project directory, rel is its slash-separated path relative
+// to the project directory. In that case, if path is a directory, the project's ignore
+// file also applies to its contents.
 func Mount(ctx context.Context, path, rel string) (*Archive, error) {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -54,7 +54,7 @@ func TestComposeProjectInRepository(t *testing.T) {
 		}
 		wantFailure(f.redeploy(false).must(t), "admin scope")
 		wantFailure(f.redeploy(true).must(t), "the repository was not set by an admin")
-		wantFailure(f.start(api.AppDefinition{}), "the repository was not set by an admin")
+		wantFailure(f.startBuild(api.AppDefinition{}), "the repository was not set by an admin")
 
 		repo.Commit("revert", map[string]string{"compose.yaml": project})
 		f.buildAndDeploy(fromGit(repo.URL))
@@ -69,7 +69,7 @@ func TestComposeProjectInRepository(t *testing.T) {
 	})
 }
 
-func TestClientCannotSetSource(t *testing.T) {
+func TestGitSourceInSubmittedSpecIsIgnored(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		def := definition(api.Service{Image: "nginx"})
 		def.Spec.Source = fromGit("https://git.example.com/web").Git
@@ -78,7 +78,7 @@ func TestClientCannotSetSource(t *testing.T) {
 	})
 }
 
-func TestFetchIsInterrupted(t *testing.T) {
+func TestShutdownAndCancelInterruptGitFetch(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		started, interrupted := make(chan struct{}), make(chan struct{})
@@ -94,7 +94,7 @@ func TestFetchIsInterrupted(t *testing.T) {
 			wg.Go(func() { f.Pipeline.Run(ctx) })
 			return func() { cancel(); wg.Wait() }
 		}
-		id := f.start(fromGit(host.URL + "/web"))
+		id := f.startBuild(fromGit(host.URL + "/web"))
 		stop := run()
 		<-started
 		stop()
@@ -121,19 +121,19 @@ func TestFetchIsCanceledThroughAnotherServer(t *testing.T) {
 	defer host.Close()
 	f := newFixture(t, follower)
 	(&fixture{Fleet: leader, t: t}).runInBackground()
-	id := f.start(fromGit(host.URL + "/web"))
+	id := f.startBuild(fromGit(host.URL + "/web"))
 	<-started
 	try(f.Builds.Cancel(f.ctx, api.CancelBuildRequest{ID: id})).must(t)
 	<-interrupted
 	f.wantBuild(id, api.BuildCanceled, "")
 }
 
-func TestComposeErrorIsConfidential(t *testing.T) {
+func TestComposeErrorIsHiddenFromReadTokensAndEvents(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		repo := gitserver.Start(t).Repo("team/web")
 		repo.Commit("first", map[string]string{"compose.yaml": project, ".env": `PASSWORD="hunter2`})
-		id := f.start(fromGit(repo.URL))
+		id := f.startBuild(fromGit(repo.URL))
 		f.reconcile()
 		equal(t, "number of commits", len(f.wantBuild(id, api.BuildFailed, "hunter2").Commits), 1)
 		equal(t, "message for a read token",
@@ -145,7 +145,7 @@ func TestComposeErrorIsConfidential(t *testing.T) {
 func TestPanicFailsBuild(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		id := f.start(fromGit("https://git.example.com/web"))
+		id := f.startBuild(fromGit("https://git.example.com/web"))
 		withoutSources := pipeline.New(pipeline.Config{
 			Store: f.Store, Apps: f.Apps, Builds: f.Builds, Log: slog.New(slog.DiscardHandler),
 		})

@@ -24,8 +24,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// fixture is a server with a builder and one node at site a, both amd64. Its methods
-// act on the app "web".
+// fixture is a server with a builder node and one node labeled site=a, both amd64. Its
+// methods act on the app "web".
 type fixture struct {
 	*servertest.Fleet
 	t             *testing.T
@@ -61,7 +61,8 @@ func (f *fixture) setBuilder(settings api.BuilderSettings) {
 	try(f.BuildQueue.PutBuilder(f.ctx, api.PutNodeBuilderRequest{Node: "builder", BuilderSettings: settings})).must(f.t)
 }
 
-// as returns a copy of the fixture that uses another token.
+// as returns a copy of the fixture that acts as an operator with the given scope,
+// limited to the given apps if there are any.
 func (f *fixture) as(scope api.Scope, apps ...string) *fixture {
 	other := *f
 	other.ctx = servertest.Operator(f.t, scope, apps...)
@@ -118,7 +119,7 @@ func definition(service api.Service) api.AppDefinition {
 	}
 }
 
-// fromSource returns an app that is built from a context with the given content.
+// fromSource returns an app that is built from a build context with the given content.
 func (f *fixture) fromSource(content string) api.AppDefinition {
 	return definition(api.Service{Build: &api.BuildSpec{Context: f.upload(content, true)}})
 }
@@ -128,16 +129,17 @@ func (f *fixture) deploy(def api.AppDefinition) outcome[api.DeployAppResponse] {
 	return try(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "web", AppDefinition: def}))
 }
 
-// start deploys def and returns the ID of its build.
-func (f *fixture) start(def api.AppDefinition) string {
+// startBuild deploys def and returns the ID of its build.
+func (f *fixture) startBuild(def api.AppDefinition) string {
 	f.t.Helper()
 	return f.deploy(def).must(f.t).Build.ID
 }
 
-// buildAndDeploy deploys def, runs its build and returns the deploy that node-1 then completes.
+// buildAndDeploy deploys def, runs its build and completes the resulting deploy
+// command on node-1. It returns the data that node-1 received with that command.
 func (f *fixture) buildAndDeploy(def api.AppDefinition) delivery {
 	f.t.Helper()
-	id := f.start(def)
+	id := f.startBuild(def)
 	f.runBuilds()
 	f.wantBuild(id, api.BuildSucceeded, "")
 	return f.runDeploy(f.node)
@@ -172,7 +174,7 @@ func (f *fixture) runBuilds() (inputs []api.BuildInput) {
 func (f *fixture) runTasks() (inputs []api.BuildInput) {
 	f.t.Helper()
 	ctx := f.builder.Context(f.t.Context())
-	for _, id := range f.commands(f.builder) {
+	for _, id := range f.unfinishedCommandIDs(f.builder) {
 		secrets := f.builder.AckSecrets(f.t, id)
 		var p api.BuildPayload
 		equal(f.t, "Unmarshal()", api.Unmarshal(f.CommandStatus(f.t, id).Payload, &p), nil)
@@ -225,8 +227,8 @@ func (f *fixture) tryPush(repository, tag, platform, author string) (manifestDig
 	return digest(manifest), res.Code
 }
 
-// commands returns the IDs of a node's unfinished commands.
-func (f *fixture) commands(a *servertest.Agent) (ids []string) {
+// unfinishedCommandIDs returns the IDs of a node's unfinished commands.
+func (f *fixture) unfinishedCommandIDs(a *servertest.Agent) (ids []string) {
 	equal(f.t, "View()", f.Store.View(f.ctx, func(tx *store.Tx) error {
 		rows, err := tx.Query(`SELECT id FROM commands WHERE node_id = $1 AND ended_at = 0 ORDER BY seq`, a.ID)
 		if err == nil {
@@ -254,7 +256,7 @@ var instances = []api.Instance{{Service: "web", Replica: 1, ID: "c1", Runtime: "
 func (f *fixture) runDeploy(a *servertest.Agent) (d delivery) {
 	f.t.Helper()
 	equal(f.t, "Reconcile()", f.Controller.Reconcile(f.ctx), nil)
-	ids := f.commands(a)
+	ids := f.unfinishedCommandIDs(a)
 	if len(ids) != 1 {
 		f.t.Fatalf("%s has %d unfinished commands, want 1", a.Name, len(ids))
 	}

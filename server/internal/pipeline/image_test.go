@@ -64,7 +64,7 @@ func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
 			pusher.push("base", "1", "linux/amd64", string(want))
 			def := f.fromSource(string(want))
 			def.Spec.Services["sidecar"] = api.Service{Image: "example/sidecar", Container: hostAccess}
-			id := f.start(def)
+			id := f.startBuild(def)
 			f.useBaseImage("beckon.internal/base:1").must(t)
 			f.runBuilds()
 			f.wantBuild(id, want, map[*fixture]string{ci: "not pushed by an admin"}[pusher])
@@ -96,20 +96,20 @@ func TestTagsOfHostAccessAppsNeedAdmin(t *testing.T) {
 func TestHostAccessAppDoesNotReuseEarlierBuilds(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		def := f.fromSource("v1")
-		f.start(def)
+		f.startBuild(def)
 		equal(t, "HostAccess of the first build", f.runBuilds()[0].HostAccess, false)
 
 		def.Spec.Services["sidecar"] = api.Service{
 			Image: "example/sidecar", Container: api.ContainerOptions{Privileged: true},
 		}
-		f.start(def)
+		f.startBuild(def)
 		if inputs := f.runBuilds(); len(inputs) != 1 || !inputs[0].HostAccess {
 			t.Errorf("build inputs = %+v, want one with HostAccess", inputs)
 		}
 	})
 }
 
-func TestRawDeployOfPushedImage(t *testing.T) {
+func TestDeployCommandWithPushedImageNeedsDigestAndAccess(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		pushed := f.push("base", "1", "linux/amd64", "v1")
 		send := func(f *fixture, image string) outcome[api.SendCommandResponse] {
@@ -138,7 +138,7 @@ func TestMirrorSettingPersistsAcrossDeploys(t *testing.T) {
 		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: def})).must(t)
 		equal(t, "mirrored, resolved on the node",
 			[]bool{p.Services[0].Mirror, p.Services[0].ResolvedOnNode}, []bool{true, false})
-		id := f.start(def)
+		id := f.startBuild(def)
 		equal(t, "Reconcile()", f.Pipeline.Reconcile(t.Context()), nil)
 		contains(t, "tasks", try(f.Builds.Get(f.ctx, api.BuildRequest{ID: id})).must(t).Tasks, `"mirror_of":"nginx:1"`)
 		def.Mirror = new(false)
@@ -163,7 +163,7 @@ func TestMirror(t *testing.T) {
 		reference := upstream.Listener.Addr().String() + "/nginx:1"
 		def := definition(api.Service{Image: reference, PullPolicy: api.PullMissing})
 		def.Mirror = new(true)
-		id := f.start(def)
+		id := f.startBuild(def)
 		f.runInBackground()
 		try(f.Builds.Await(f.ctx, id, time.Minute)).must(t)
 		f.wantBuild(id, api.BuildSucceeded, "")
@@ -204,7 +204,7 @@ func TestAutomaticRollbackOfBuiltApp(t *testing.T) {
 			t.Fatal("the second build has the image of the first")
 		}
 		try(f.Registry.Prune(f.ctx, api.PruneImagesRequest{All: true})).must(t)
-		other.Run(t, f.commands(other)[0], api.Result{Status: api.OutcomeFailed, Error: "the container exited"})
+		other.Run(t, f.unfinishedCommandIDs(other)[0], api.Result{Status: api.OutcomeFailed, Error: "the container exited"})
 		equal(t, "Reconcile()", f.Controller.Reconcile(f.ctx), nil)
 		equal(t, "canPull()", f.canPull(f.node, first.digest()), true)
 		equal(t, "image", f.runDeploy(f.node).image(), first.image())
@@ -216,7 +216,7 @@ func TestAutomaticRollbackOfBuiltApp(t *testing.T) {
 func (f *fixture) useBaseImage(image string) outcome[api.ManifestDigest] {
 	f.t.Helper()
 	f.reconcile()
-	id := f.commands(f.builder)[0]
+	id := f.unfinishedCommandIDs(f.builder)[0]
 	f.builder.AckSecrets(f.t, id)
 	var p api.BuildPayload
 	equal(f.t, "Unmarshal()", api.Unmarshal(f.CommandStatus(f.t, id).Payload, &p), nil)
@@ -224,7 +224,7 @@ func (f *fixture) useBaseImage(image string) outcome[api.ManifestDigest] {
 	return try(f.Builds.ResolveBaseImage(f.builder.Context(f.ctx), req))
 }
 
-func TestOwnNodeCannotReadImagesOfOtherApps(t *testing.T) {
+func TestBuildOnNonBuilderCannotReadImagesOfOtherApps(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		for _, repository := range []string{"base", "web/base", "payroll", "payroll/web"} {
 			f.push(repository, "1", "linux/amd64", repository)
@@ -234,7 +234,7 @@ func TestOwnNodeCannotReadImagesOfOtherApps(t *testing.T) {
 		f.setBuilder(api.BuilderSettings{})
 		def := f.fromSource("v1")
 		def.Placement, f.builder = api.Placement{Node: "node-1"}, f.node
-		f.start(def)
+		f.startBuild(def)
 		f.useBaseImage("beckon.internal/base:1").must(t)
 		f.useBaseImage("beckon.internal/web/base:1").must(t)
 		f.useBaseImage("beckon.internal/payroll/web:1").wantError(t, api.NotFound, "another app")
@@ -260,12 +260,13 @@ func TestWebhookCanUseOnlyImagesThatAppUses(t *testing.T) {
 		def := f.fromSource("v1")
 		def.Spec.Services["web"].Build.NoCache = true
 		def.Spec.Services["cache"] = api.Service{Image: "beckon.internal/redis:1"}
-		id := f.start(def)
+		id := f.startBuild(def)
 		f.useBaseImage("beckon.internal/node:1").must(t)
 		f.useBaseImage(private).must(t)
 		finish(id)
 
-		// Newer builds that do not succeed must not displace the revision's build.
+		// Pruning must keep the current revision's build, even after many newer builds
+		// that did not succeed.
 		for range 51 {
 			f.Clock.Advance(time.Second)
 			f.redeploy(false).must(t)
@@ -282,7 +283,7 @@ func TestWebhookCanUseOnlyImagesThatAppUses(t *testing.T) {
 		f.useBaseImage("beckon.internal/node:1").must(t) // although the last build did not use it
 		finish(id)
 
-		finish(f.start(def))
+		finish(f.startBuild(def))
 		f.redeploy(false).must(t)
 		f.useBaseImage("beckon.internal/node:1").wantError(t, api.NotFound, "deploy once")
 

@@ -1,6 +1,6 @@
 // Package pipeline drives each build from its sources to a deploy. It fetches the
-// sources, creates the tasks that package build runs, and has package app create the
-// revision once they have succeeded.
+// sources and creates the build tasks, which package build runs. Once the tasks have
+// succeeded, it calls package app to create the revision.
 //
 // The pipeline is level-triggered. Each stage commits its outcome in one transaction,
 // so a stage that a restart interrupts simply runs again.
@@ -31,7 +31,8 @@ const (
 	// maxFetches limits the builds that fetch their sources at the same time.
 	maxFetches = 4
 	// retryDelay is the delay after a database error. It is also the polling interval if
-	// there are other servers, which may crash between a commit and its nudge.
+	// there are other servers, because one of them may crash after it commits a change
+	// but before it notifies this server.
 	retryDelay = 5 * time.Second
 )
 
@@ -66,7 +67,8 @@ func (p *Pipeline) Run(ctx context.Context) {
 	defer wg.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	running, done := map[string]context.CancelFunc{}, make(chan string) // by build ID
+	// running is keyed by build ID. done receives a build's ID when its goroutine exits.
+	running, done := map[string]context.CancelFunc{}, make(chan string)
 	for {
 		var retry <-chan time.Time
 		builds, err := p.dueBuilds(ctx)
@@ -89,7 +91,7 @@ func (p *Pipeline) Run(ctx context.Context) {
 			running[b.ID] = cancel
 			wg.Go(func() {
 				defer cancel()
-				p.advanceOrPause(buildCtx, b)
+				p.advanceOrBackOff(buildCtx, b)
 				select {
 				case done <- b.ID:
 				case <-ctx.Done():
@@ -128,8 +130,8 @@ func (p *Pipeline) dueBuilds(ctx context.Context) (builds []build.Record, err er
 	return slices.DeleteFunc(builds, func(b build.Record) bool { return b.Stage == build.StageTasks }), err
 }
 
-// advanceOrPause calls advance, and delays the next attempt if that fails.
-func (p *Pipeline) advanceOrPause(ctx context.Context, b build.Record) {
+// advanceOrBackOff calls advance, and delays the next attempt if that fails.
+func (p *Pipeline) advanceOrBackOff(ctx context.Context, b build.Record) {
 	if err := p.advance(ctx, b); err != nil {
 		p.logFailure(ctx, err)
 		select {
@@ -212,8 +214,8 @@ func (p *Pipeline) fail(ctx context.Context, b build.Record, cause error) error 
 func (p *Pipeline) fetch(ctx context.Context, id string, req app.BuildRequest) error {
 	var targets app.BuildTargets
 	var err error
-	// A spec that is already known is checked first, so that nothing is cloned for a
-	// deploy that is bound to fail.
+	// Unless the spec comes from a Compose project in a repository, check it before
+	// fetching, so that nothing is cloned for a deploy that is bound to fail.
 	if req.Project() == nil {
 		if targets, err = p.cfg.Apps.PlanBuild(ctx, req); err != nil {
 			return err

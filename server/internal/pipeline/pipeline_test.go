@@ -92,7 +92,7 @@ func TestOnlyDeployStartsABuild(t *testing.T) {
 
 		arm := f.join("node-3", "arm64", siteA.Labels)
 		equal(t, "Reconcile()", f.Controller.Reconcile(f.ctx), nil)
-		equal(t, "commands for another platform", len(f.commands(arm)), 0)
+		equal(t, "commands for another platform", len(f.unfinishedCommandIDs(arm)), 0)
 		contains(t, "status", try(f.Apps.Get(f.ctx, api.AppRequest{App: "web"})).must(t).Status, "build.platforms")
 
 		equal(t, "retained images", f.Count(t, `FROM registry_references WHERE label LIKE 'web revision%'`), 4)
@@ -112,11 +112,11 @@ func TestBuildsEachPlatformOnce(t *testing.T) {
 		arm := f.join("node-2", "arm64", siteA.Labels)
 		def := f.fromSource("v1")
 		def.Spec.Services["web"].Build.Platforms = []string{"linux/x86_64"}
-		f.start(def)
+		f.startBuild(def)
 		equal(t, "images built", len(f.runBuilds()), 2)
 		equal(t, "image", f.runDeploy(arm).image(), f.runDeploy(f.node).image())
 
-		id := f.start(api.AppDefinition{})
+		id := f.startBuild(api.AppDefinition{})
 		equal(t, "images built again", len(f.runBuilds()), 0)
 		f.wantBuild(id, api.BuildSucceeded, "")
 		try(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "web", NoCache: true})).must(t)
@@ -143,13 +143,13 @@ func TestInvalidDeployStartsNoBuild(t *testing.T) {
 	})
 }
 
-func TestImageFromOwnNodeStaysThere(t *testing.T) {
+func TestImageBuiltOnNonBuilderRunsOnlyOnThatNode(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.setBuilder(api.BuilderSettings{})
 		def := f.fromSource("v1")
 		def.Placement = api.Placement{Node: "builder"}
-		f.start(def)
+		f.startBuild(def)
 		f.runBuilds()
 		f.runDeploy(f.builder)
 		f.deploy(definition(api.Service{Image: "nginx"})).must(t)
@@ -162,7 +162,7 @@ func TestImageFromOwnNodeStaysThere(t *testing.T) {
 func TestLaterChangeCancelsBuild(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
-		id := f.start(f.fromSource("v1"))
+		id := f.startBuild(f.fromSource("v1"))
 		contains(t, "warnings", try(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web"})).must(t).Warnings, id)
 		f.buildAndDeploy(f.fromSource("v1"))
 		plain := definition(api.Service{Image: "nginx"})
@@ -176,7 +176,7 @@ func TestLaterChangeCancelsBuild(t *testing.T) {
 			},
 			func() any { return f.deploy(f.fromSource("v3")).must(t).Warnings },
 		} {
-			id := f.start(f.fromSource("v2"))
+			id := f.startBuild(f.fromSource("v2"))
 			contains(t, "warnings", change(), id)
 			f.wantBuild(id, api.BuildCanceled, "")
 		}
@@ -185,7 +185,7 @@ func TestLaterChangeCancelsBuild(t *testing.T) {
 
 func TestCanceledBuildCreatesNoRevision(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		id := f.start(f.fromSource("v1"))
+		id := f.startBuild(f.fromSource("v1"))
 		f.reconcile()
 		f.runTasks()
 		images := try(f.Builds.Images(f.ctx, id)).must(t)
@@ -199,7 +199,7 @@ func TestCanceledBuildCreatesNoRevision(t *testing.T) {
 		if err := complete(); !errors.Is(err, build.ErrEnded) {
 			t.Errorf("CompleteBuild() = %v, want ErrEnded", err)
 		}
-		equal(t, "apps and commands", f.Count(t, `FROM apps`)+len(f.commands(f.node)), 0)
+		equal(t, "apps and commands", f.Count(t, `FROM apps`)+len(f.unfinishedCommandIDs(f.node)), 0)
 	})
 }
 
@@ -224,7 +224,7 @@ func TestOperatorIsCheckedAgainAfterBuild(t *testing.T) {
 			{signedIn, func() { f.Exec(t, `DELETE FROM sessions`) }},
 		} {
 			f.ctx = auth.WithOperator(t.Context(), test.operator)
-			id := f.start(f.fromSource(test.operator.ID))
+			id := f.startBuild(f.fromSource(test.operator.ID))
 			f.reconcile()
 			f.runTasks()
 			test.invalidate()
@@ -259,7 +259,7 @@ func TestRedeploy(t *testing.T) {
 		f.wantBuild(id, api.BuildCanceled, "webhook")
 		privileged := f.fromSource("v1").Spec.Services["web"]
 		privileged.Container.Privileged = true
-		id = f.start(definition(privileged))
+		id = f.startBuild(definition(privileged))
 		equal(t, "CancelRedeploys()", f.Store.Update(f.ctx, cancel), nil)
 		f.runBuilds()
 		f.wantBuild(id, api.BuildSucceeded, "")
@@ -273,11 +273,11 @@ func TestRedeploy(t *testing.T) {
 	})
 }
 
-func TestStopWithBuilds(t *testing.T) {
+func TestStopWarnsAboutBuildAndBlocksRedeploy(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.buildAndDeploy(f.fromSource("v1"))
-		id := f.start(f.fromSource("v2"))
+		id := f.startBuild(f.fromSource("v2"))
 		contains(t, "warnings", try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"})).must(t).Warnings, id)
 		f.redeploy(false).wantError(t, api.InvalidState, "is stopped")
 	})
@@ -287,11 +287,11 @@ func TestRedeployDoesNotDiscardPendingChange(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		f.buildAndDeploy(f.fromSource("v1"))
-		unchanged := f.start(api.AppDefinition{})
+		unchanged := f.startBuild(api.AppDefinition{})
 		f.redeploy(false).must(t)
 		f.wantBuild(unchanged, api.BuildCanceled, "superseded")
 
-		id := f.start(f.fromSource("v2"))
+		id := f.startBuild(f.fromSource("v2"))
 		f.redeploy(false).wantError(t, api.InvalidState, id)
 		f.runBuilds()
 		contains(t, "warnings", f.wantBuild(id, api.BuildSucceeded, "").Warnings, "a push arrived")

@@ -22,7 +22,8 @@ func planTasks(targets app.BuildTargets, contexts map[string]api.Archive, noCach
 }
 
 // buildInput returns the data that a builder receives about a service. It never
-// includes secret sets, or variables without a public prefix.
+// includes the service's secret sets, and includes only those environment variables
+// that have a public prefix such as VITE_ (see [api.IsPublicVariable]).
 func buildInput(spec api.AppSpec, name string, noCache bool) api.BuildInput {
 	service := spec.Services[name]
 	in := api.BuildInput{

@@ -17,7 +17,7 @@ type ExternalCertificate struct {
 	current           atomic.Pointer[tls.Certificate]
 
 	mu      sync.Mutex
-	lastErr string // to log each failure once
+	lastErr string // the last reload error, so that a repeated error is logged once
 }
 
 // LoadExternal reads a certificate chain and its key.

@@ -156,11 +156,12 @@ func (a *Authority) KeysIn(tx *store.Tx) (*Keys, error) {
 
 func (a *Authority) path(file string) string { return filepath.Join(a.dir, file) }
 
-// State returns the current state.
+// State returns the state of the keys that are in memory.
 func (a *Authority) State() State { return a.keys.Load().State() }
 
-// RestoredAt returns the time of the latest restore in Unix milliseconds, or 0. It is
-// encrypted with the keys, so write access to the database is not enough to raise it.
+// RestoredAt returns the time of the latest restore in Unix milliseconds, or 0. The
+// value is stored in the vault along with the keys, so an attacker who can only write to
+// the database cannot increase it to fake a restore.
 func (a *Authority) RestoredAt() int64 { return a.keys.Load().restoredAt }
 
 // CAs returns the trusted CA certificates, newest first.

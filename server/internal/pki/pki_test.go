@@ -151,6 +151,8 @@ func TestOpenCreatesFilesOnce(t *testing.T) {
 	}
 }
 
+// keysDocument is the JSON form of the keys in the vault. Each element of Keys maps
+// "ca" and "signing" to a PEM bundle: a private key followed by its certificate.
 type keysDocument struct {
 	Generation int                 `json:"generation"`
 	Keys       []map[string]string `json:"keys"`
@@ -172,8 +174,9 @@ func parseKeysDocument(t *testing.T, text string) (k keysDocument) {
 	return k
 }
 
-// with returns k as JSON, with one of the current bundles replaced.
-func (k keysDocument) with(t *testing.T, field, bundle string) string {
+// jsonWithBundle returns k as JSON, with the current key set's PEM bundle for field
+// ("ca" or "signing") replaced.
+func (k keysDocument) jsonWithBundle(t *testing.T, field, bundle string) string {
 	t.Helper()
 	k.Keys = []map[string]string{maps.Clone(k.Keys[0])}
 	k.Keys[0][field] = bundle
@@ -250,7 +253,7 @@ func TestOpenRejectsCorruptKeys(t *testing.T) {
 		_, err = pki.Open(t.Context(), inDir(cfg, t.TempDir()))
 		return err
 	}
-	intact := k.with(t, "ca", k.Keys[0]["ca"])
+	intact := k.jsonWithBundle(t, "ca", k.Keys[0]["ca"])
 	if err := openWith(intact); err != nil {
 		t.Fatal(err)
 	}
@@ -260,13 +263,13 @@ func TestOpenRejectsCorruptKeys(t *testing.T) {
 	cases := corruptions()
 	delete(cases, "directory") // applies only to files
 	for _, field := range []string{"ca", "signing"} {
-		documents[field+" of another fleet"] = k.with(t, field, other.Keys[0][field])
+		documents[field+" of another fleet"] = k.jsonWithBundle(t, field, other.Keys[0][field])
 		for name, corrupt := range cases {
 			bundle, otherBundle := filepath.Join(dir, "bundle.pem"), filepath.Join(dir, "other.pem")
 			write(t, bundle, k.Keys[0][field])
 			write(t, otherBundle, other.Keys[0][field])
 			corrupt(t, bundle, otherBundle)
-			documents[field+" "+name] = k.with(t, field, read(t, bundle))
+			documents[field+" "+name] = k.jsonWithBundle(t, field, read(t, bundle))
 		}
 	}
 	for name, text := range documents {

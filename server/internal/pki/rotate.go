@@ -37,7 +37,8 @@ func (a *Authority) Finish(tx *store.Tx) (finished bool, err error) {
 	return err == nil, err
 }
 
-// replace stores the next generation after old, and switches to it once tx commits.
+// replace stores current and next as the version (generation) of the keys that follows
+// old, and starts using that version once tx commits.
 func (a *Authority) replace(tx *store.Tx, old *Keys, current keySet, next *keySet) error {
 	k := &Keys{
 		generation: old.generation + 1, since: tx.Now, restoredAt: old.restoredAt, current: current, next: next,

@@ -74,8 +74,10 @@ func mustRotate(t *testing.T, cfg pki.Config, step func(*store.Tx) (bool, error)
 	}
 }
 
-// The test follows three agents: one that sees every step, one that misses the
-// staged phase, and one that joins during it. Each step must survive a restart.
+// A CA rotation has two steps: Stage adds the new keys, and Finish retires the old
+// ones. The test follows three agents: one that sees both steps, one that misses the
+// staged phase between them, and one that joins during that phase. Each step must
+// survive a server restart.
 func TestRotation(t *testing.T) {
 	cfg := newFleetConfig(t)
 	a := open(t, cfg)

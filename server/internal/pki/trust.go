@@ -43,7 +43,7 @@ type Keys struct {
 	next       *keySet    // staged keys, or nil outside a rotation
 	superseded []seal.Pin // the CAs that rotations have replaced or are replacing, oldest first
 
-	document api.TrustDocument // without nonce and server time
+	document api.TrustDocument // the public keys for agents; nonce and server time are unset
 	chain    [][]byte          // DER certificates sent after the server certificate
 }
 

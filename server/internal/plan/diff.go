@@ -18,7 +18,7 @@ type Snapshot struct {
 	Spec    api.AppSpec
 	Digests map[string]string // image digests by service
 	Images  map[string]string // images in the built-in registry, by service
-	Secrets map[string]int64  // versions by secret set
+	Secrets map[string]int64  // version of each secret set, by name
 }
 
 // Image returns a service's image reference, with its digest if that is known.
@@ -73,7 +73,8 @@ type field struct {
 	upload bool // the value is a file ID, which means nothing to a reader
 }
 
-// fields returns the settings of a snapshot by path.
+// fields returns the settings of a snapshot by dotted path, such as
+// "services.web.image".
 func (s Snapshot) fields(showValues bool) map[string]field {
 	public := flattenSpec(s.Spec.Redact())
 	fields := map[string]field{}

@@ -113,7 +113,8 @@ func (c Current) actions(next Snapshot, order []string) map[string]api.ServiceAc
 				restarts = true
 			}
 		}
-		// Without both digests, only the node can determine whether the tag has moved.
+		// Unless both image digests are known, only the node can determine whether the
+		// tag now points to a different image.
 		before, after := c.Digests[name], next.Digests[name]
 		switch {
 		case !existed:

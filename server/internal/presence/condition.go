@@ -98,8 +98,10 @@ func appliesTo(kind api.ConditionType, n *api.Node) bool {
 	return true
 }
 
-// evalConditionsLocked completes in and calls visit with each condition and its
-// updated transition, which is nil if it is not tracked.
+// evalConditionsLocked adds the tracker's data about the node to the input, evaluates
+// each condition and calls visit with the condition and its updated transition. The
+// transition is nil if the condition sets its own Since, or if the tracker has no
+// health record for the node.
 func (t *Tracker) evalConditionsLocked(in *conditionInput, now time.Time, visit func(api.Condition, *transition)) {
 	in.supported = t.protocol
 	in.streamOpen = in.streamOpen || t.streamLoggedLocked(in.ID, now)

@@ -27,18 +27,17 @@ type Counter struct {
 	byTransport map[string]int
 	added       []string // nodes that are not counted yet
 
-	// The counts are valid for these parameters and this period. They include the
-	// change log up to entry number changes.
+	// The counts are valid only for these parameters and between these times.
 	params      countParams
 	from, until time.Time
-	changes     int64
+	changes     int64 // number of change log entries that the counts include
 }
 
 // countParams holds the values that affect the presence of every node.
 type countParams struct {
 	tracker      *Tracker
 	offlineAfter time.Duration
-	grace        int64
+	grace        int64 // result of [Tracker.graceCutoffLocked]
 }
 
 type countedNode struct {
@@ -91,7 +90,7 @@ func (t *Tracker) Count(c *Counter) (byPresence map[api.Presence]int, byTranspor
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now, log := t.clock(), &t.changes
-	params := countParams{t, t.OfflineAfter(), t.graceLocked(now)}
+	params := countParams{t, t.OfflineAfter(), t.graceCutoffLocked(now)}
 	if c.params != params || now.Before(c.from) || !now.Before(c.until) ||
 		log.total-c.changes > int64(len(log.recent)) {
 		c.params, c.until = params, now.Add(params.offlineAfter)
@@ -124,17 +123,17 @@ func (t *Tracker) countLocked(c *Counter, n *countedNode, now time.Time) {
 	if n.presence == api.Online {
 		n.transport = transport
 	}
-	c.limit(lastSeen, now)
+	c.limitValidity(lastSeen, now)
 	if t.wasShedLocked(n.ID, now) {
-		c.limit(&t.health[n.ID].shed.at, now)
+		c.limitValidity(&t.health[n.ID].shed.at, now)
 	}
 	c.tally(n, 1)
 }
 
-// limit lowers c.until to the next time at which heartbeat, which may be nil, starts
+// limitValidity lowers c.until to the next time at which heartbeat, which may be nil, starts
 // or stops counting as recent. If the clock was set back, a heartbeat can be so far
 // in the future that it is not recent yet.
-func (c *Counter) limit(heartbeat *time.Time, now time.Time) {
+func (c *Counter) limitValidity(heartbeat *time.Time, now time.Time) {
 	if heartbeat == nil {
 		return
 	}

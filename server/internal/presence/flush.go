@@ -29,8 +29,8 @@ func (t *Tracker) Flush(ctx context.Context) error {
 }
 
 // FlushStatus shares this server's node status with the other servers, if any. Every
-// server must call it every few seconds. A delay counts as an outage, so it must not
-// wait for [Tracker.FlushHeartbeats], which takes longer in a larger fleet.
+// server must call it every few seconds. A late call is treated as an outage, so run
+// it independently of [Tracker.FlushHeartbeats], which takes longer in a larger fleet.
 func (t *Tracker) FlushStatus(ctx context.Context) error {
 	if t.log == nil {
 		return nil
@@ -74,7 +74,9 @@ func (t *Tracker) flushSession(tx *store.Tx, nodeID string, s *session) error {
 		UPDATE nodes SET seen_at = $2, cpu_cores = $3, mem_bytes = $4, disk_bytes = $5,
 			agent_version = $6, ca_sha256 = COALESCE(NULLIF($7, ''), ca_sha256)
 		WHERE id = $1 AND (seen_at <= $2 OR seen_at > $8)`
-	var latestValid int64 // a later time is from before the clock was set back
+	// A stored seen_at that is later than latestValid was written before the clock was
+	// set back, so it may be overwritten.
+	var latestValid int64
 	if t.log != nil {
 		latestValid = tx.Now.Add(t.OfflineAfter()).UnixMilli()
 	}

@@ -16,15 +16,15 @@ type healthState struct {
 	healthAt       time.Time
 	sample         *api.Sample
 	sampleTTL      time.Duration // how long sample counts as current
-	desiredDigest  string        // of the config the agent should have
-	reportedDigest string        // of the config the agent has applied
+	desiredDigest  string        // digest of the config the agent should have
+	reportedDigest string        // digest of the config the agent has applied
 	incompatible   *auth.Caller  // set if the last request used an unsupported protocol
 	shed           shedState
 	transitions    []transition // one for each entry of conditions, in the same order
 	helloRequests  int64        // number of calls to Tracker.RequestHello
 
 	// These fields are for sharing the state with other servers.
-	generation           int64 // see order
+	generation           int64 // see compareHeartbeats
 	compatibilityVersion int64 // increases when incompatible changes
 	log                  logState
 }

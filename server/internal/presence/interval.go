@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// The heartbeat interval grows by its default value for every nodesPerStep nodes.
+	// The heartbeat interval grows by [api.HeartbeatInterval] for every nodesPerStep
+	// nodes.
 	nodesPerStep = 5000
 	// maxAdaptiveInterval is the longest interval at which heartbeats still deliver
 	// every metrics sample.
@@ -38,11 +39,11 @@ func IntervalFor(nodes int) time.Duration {
 // only with its next heartbeat, so timeouts are based on the longest interval.
 type intervals struct {
 	fixed   time.Duration // 0 if the interval depends on the size of the fleet
-	current atomic.Int64  // sent to agents
-	longest atomic.Int64  // that an agent may still be using; at least current
+	current atomic.Int64  // the interval that is sent to agents
+	longest atomic.Int64  // the longest interval that an agent may still be using; >= current
 	nodes   atomic.Int64  // size of the fleet
 
-	changedAt time.Time // of current; used only by UpdateInterval
+	changedAt time.Time // when current last changed; used only by UpdateInterval
 }
 
 // Interval returns how often agents should send heartbeats.

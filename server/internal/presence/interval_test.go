@@ -44,7 +44,8 @@ func restartWithInterval(t *testing.T, f *servertest.Fleet, interval time.Durati
 	runJobs(t, f, 0)
 }
 
-// wantAlive checks that a has never been offline and still holds its session.
+// wantAlive checks that the agent's node has never been offline, and that the agent's
+// session is still active, so that a second agent with the same identity is rejected.
 func wantAlive(t *testing.T, f *servertest.Fleet, a *servertest.Agent) {
 	t.Helper()
 	got := f.Node(t, a.ID).Presence
@@ -145,6 +146,7 @@ func TestRestartWithShorterInterval(t *testing.T) {
 	})
 }
 
+// A node stays online while the overloaded server rejects (sheds) its heartbeats.
 func TestShedHeartbeatsKeepNodeOnline(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, dead := f.Join(t, "web"), f.Join(t, "dead")

@@ -17,13 +17,14 @@ import (
 const (
 	// logTopic is the bus topic that announces new rows. The payload is empty.
 	logTopic = "node-status"
-	// logRetention is how long a batch is stored. The status of a node that has
-	// not been in a batch for that long is appended again.
+	// logRetention is how long a batch (one row of the log) is stored. If no batch
+	// has included a node for that long, the node's status is appended again.
 	logRetention = time.Minute
-	// compactInterval is how often a server deletes old batches and lists all of
-	// its streams.
+	// compactInterval is how often a server deletes old batches and appends the full
+	// list of nodes that have an event stream open to it.
 	compactInterval = 20 * time.Second
-	// logTimeout bounds an incremental read or an append, during which others must wait.
+	// logTimeout bounds an incremental read or an append. Each holds a lock that
+	// other requests wait for.
 	logTimeout       = 15 * time.Second
 	maxNodesPerBatch = 500
 )
@@ -33,7 +34,7 @@ const (
 // status that it receives from agents and merges what the other servers append. See
 // ADR 46.
 type statusLog struct {
-	writer string // this process
+	writer string // random ID of this server process, stored in the rows that it appends
 
 	announced atomic.Int64 // incremented whenever the log may have new rows
 	applied   atomic.Int64 // value of announced before the last successful read
@@ -43,11 +44,11 @@ type statusLog struct {
 	appending   contextMutex // guards the next three fields
 	seq         int64
 	compactedAt time.Time
-	lastStreams []string // nodes that had a stream here at the previous flush
+	lastStreams []string // IDs of nodes with an event stream to this server at the previous flush
 
 	// These fields are guarded by Tracker.mu.
-	servers       map[string]*server // by writer, including this one
-	flushingSince time.Time          // first attempt since the last successful flush, if any
+	servers       map[string]*server // by writer ID, including this server
+	flushingSince time.Time          // time of the first flush attempt since the last success, or zero
 }
 
 // batch is the content of a row.
@@ -57,12 +58,13 @@ type batch struct {
 	Nodes          []status     `json:"nodes,omitzero"`
 }
 
-// logState tracks whether a node's status is in the log.
+// logState tracks whether a node's latest status is in the log. This server numbers
+// the changes that it makes to the status, starting at 1.
 type logState struct {
-	changes  int64     // number of changes on this server
-	urgent   int64     // the latest change that [Tracker.Commit] waits for
-	appended int64     // the latest change in the log
-	at       time.Time // of the newest batch with the node's latest heartbeat
+	changes  int64     // number of the latest change
+	urgent   int64     // number of the latest change that [Tracker.Commit] must append
+	appended int64     // number of the latest change that is in the log
+	at       time.Time // creation time of the newest batch with the node's latest heartbeat
 }
 
 // contextMutex is a lock that a canceled request can stop waiting for.
@@ -201,7 +203,7 @@ func (t *Tracker) applyBatch(writer string, seq int64, createdAt time.Time, b ba
 }
 
 // DiscardAfterRestore deletes the node status in a restored database, so that every
-// agent is asked for its hello and reports its apps.
+// agent is asked to send its [api.Hello] again and reports its apps.
 func DiscardAfterRestore(tx *store.Tx) error {
 	if _, err := tx.Exec(`DELETE FROM node_status_log`); err != nil {
 		return fmt.Errorf("discard node status: %w", err)
@@ -210,24 +212,25 @@ func DiscardAfterRestore(tx *store.Tx) error {
 }
 
 // Commit stores the node's status for the other servers if a heartbeat has changed
-// something that decisions depend on. Call it before responding to the heartbeat.
-// Concurrent calls share a transaction.
+// something that they must see immediately, such as the node's [report]. Other changes
+// wait for the next flush. Call it before responding to the heartbeat. Concurrent
+// calls share a transaction.
 func (t *Tracker) Commit(ctx context.Context, nodeID string) error {
-	if t.log == nil || !t.isUrgent(nodeID) {
+	if t.log == nil || !t.hasUrgentChange(nodeID) {
 		return nil
 	}
 	if err := t.log.appending.lock(ctx); err != nil {
 		return err
 	}
 	defer t.log.appending.unlock()
-	if !t.isUrgent(nodeID) {
+	if !t.hasUrgentChange(nodeID) {
 		return nil
 	}
 	nodeIDs := t.selectNodes(func(l logState) bool { return l.urgent > l.appended })
 	return t.appendLog(ctx, nodeIDs, streamChange{}, false)
 }
 
-func (t *Tracker) isUrgent(nodeID string) bool {
+func (t *Tracker) hasUrgentChange(nodeID string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h := t.health[nodeID]
@@ -348,8 +351,8 @@ func (t *Tracker) appendLog(ctx context.Context, nodeIDs []string, streams strea
 	return nil
 }
 
-// deleteExpired deletes expired batches. It leaves a margin for the time since
-// [Tracker.markExpiring].
+// deleteExpired deletes expired batches. It retains them for an extra logTimeout, so
+// that it does not delete a batch that expired after [Tracker.markExpiring] ran.
 func deleteExpired(tx *store.Tx) error {
 	const age = logRetention + logTimeout
 	_, err := tx.Exec(`DELETE FROM node_status_log WHERE created_at NOT BETWEEN $1 AND $2`,
@@ -357,7 +360,8 @@ func deleteExpired(tx *store.Tx) error {
 	return err
 }
 
-// snapshot returns the status of the given nodes, and how many changes each includes.
+// snapshot returns the status of the given nodes. changes maps each node's state to
+// the number of the latest change that its returned status includes.
 func (t *Tracker) snapshot(nodeIDs []string) (statuses []status, changes map[*healthState]int64) {
 	changes = map[*healthState]int64{}
 	t.mu.Lock()

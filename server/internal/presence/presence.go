@@ -2,9 +2,10 @@
 // reported, and the conditions derived from those reports.
 //
 // Heartbeats are recorded in memory, and [Tracker.Flush] periodically stores a
-// summary. On SQLite, everything else is unknown after a server restart until the
-// agents report it again. On PostgreSQL, servers exchange it through the database;
-// see [Tracker.Sync] and [Tracker.Commit]. See also PROTOCOL.md, "Presence".
+// summary. On SQLite, heartbeat data that is not in the summary is unknown after a
+// server restart until the agents report it again. On PostgreSQL, servers share that
+// data through the database; see [Tracker.Sync] and [Tracker.Commit]. See also
+// PROTOCOL.md, "Presence".
 package presence
 
 import (
@@ -22,7 +23,7 @@ type Tracker struct {
 	store    *store.Store
 	streams  *nudge.Streams
 	samples  SampleRecorder
-	log      *statusLog // nil if there cannot be other servers
+	log      *statusLog // shares node status with other servers; nil on SQLite
 	clock    func() time.Time
 	protocol api.ProtocolRange
 
@@ -96,8 +97,8 @@ type Stored struct {
 // Lookup returns the presence of a joined node.
 type Lookup func(Stored) api.Presence
 
-// Inspect lets fn look up many nodes at once. Heartbeats wait until fn returns,
-// so it must not do I/O or call other methods of t.
+// Inspect lets fn look up the presence of many nodes while the tracker is locked.
+// Heartbeats wait until fn returns, so fn must not do I/O or call other methods of t.
 func (t *Tracker) Inspect(now time.Time, fn func(Lookup)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,7 +129,7 @@ func (t *Tracker) presenceLocked(nodeID string, lastSeen *time.Time, storedOnlin
 		return api.PresenceUnknown
 	case now.Sub(*lastSeen).Abs() < t.OfflineAfter(), storedOnline && t.wasShedLocked(nodeID, now):
 		return api.Online
-	case storedOnline && lastSeen.UnixMilli() > t.graceLocked(now):
+	case storedOnline && lastSeen.UnixMilli() > t.graceCutoffLocked(now):
 		return api.PresenceUnknown
 	}
 	return api.Offline
@@ -153,9 +154,9 @@ func (t *Tracker) observeClock(now time.Time) (listeningSince time.Time) {
 }
 
 // observeClockLocked records a clock reading and returns the time since which the
-// server has been listening continuously. A jump resets that time: either the
-// clock was changed and older timestamps are not comparable, or the machine was
-// suspended and could not receive heartbeats. So does a database outage.
+// server has been listening continuously. A database outage or a clock jump resets that
+// time. A jump means either that the clock was changed and older timestamps are not
+// comparable, or that the machine was suspended and could not receive heartbeats.
 func (t *Tracker) observeClockLocked(now time.Time) (listeningSince time.Time) {
 	if step := now.Sub(t.latestTime); step.Abs() > t.OfflineAfter() || t.inOutageLocked(now) {
 		t.listeningSince, t.latestTime = now, now

@@ -129,7 +129,7 @@ func TestGracePeriodAfterClockJump(t *testing.T) {
 	}
 }
 
-func TestFlushWritesOnce(t *testing.T) {
+func TestFlushStoresEachHeartbeatOnce(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		a.Heartbeat(t, api.HeartbeatRequest{})

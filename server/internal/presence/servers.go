@@ -8,19 +8,21 @@ import (
 )
 
 const (
-	// serverTimeout is how long after its last batch a server counts as stopped.
+	// serverTimeout is how long a server may go without appending a batch (a row) to
+	// the [statusLog] before it counts as stopped.
 	serverTimeout = 10 * time.Second
-	// minOutage is how long flushing must fail or stall to count as an outage.
+	// minOutage is how long [Tracker.Flush] must fail or stall to count as a database
+	// outage.
 	minOutage = 5 * time.Second
 	// maxClockSkew is the largest expected difference between the servers' clocks.
 	maxClockSkew = 10 * time.Second
 )
 
-// server is the state of a server process according to the log.
+// server is the state of a server process according to the [statusLog].
 type server struct {
-	seq     int64           // of its last batch
-	at      time.Time       // of its last batch
-	streams map[string]bool // by node ID
+	seq     int64           // sequence number of the server's last batch
+	at      time.Time       // time of the server's last batch
+	streams map[string]bool // IDs of the nodes that have an event stream open to the server
 }
 
 // streamChange lists the nodes whose event stream on a server has opened or closed.
@@ -93,13 +95,15 @@ func (t *Tracker) streamLoggedLocked(nodeID string, now time.Time) bool {
 	return false
 }
 
-// graceLocked returns the cutoff of the grace period in Unix milliseconds. A node
-// that was last seen after it may be healthy even if it has timed out.
+// graceCutoffLocked returns a cutoff time in Unix milliseconds. A node that was last
+// seen after the cutoff is in a grace period: it may be healthy even if its heartbeat
+// is overdue.
 //
-// That applies to all nodes while the servers have been listening too briefly. For
-// one reconnect period after a server stops, it applies to the nodes that were
-// online then, because that server may have received heartbeats that it never stored.
-func (t *Tracker) graceLocked(now time.Time) (seenAfter int64) {
+// All nodes are in the grace period until the servers have been listening for one
+// reconnect period. For one reconnect period after a server stops, the grace period
+// covers the nodes that were online when it stopped, because that server may have
+// received heartbeats that it never stored.
+func (t *Tracker) graceCutoffLocked(now time.Time) (seenAfter int64) {
 	threshold, period := t.OfflineAfter(), t.reconnectPeriod()
 	if now.Sub(t.observeClockLocked(now)) < period {
 		return math.MinInt64
@@ -116,9 +120,9 @@ func (t *Tracker) graceLocked(now time.Time) (seenAfter int64) {
 	return seenAfter
 }
 
-// adoptListeningSinceLocked extends this server's listening period by that of
-// another server, if they overlap. A new server then applies the same timeouts as
-// the others.
+// adoptListeningSinceLocked moves t.listeningSince back to since, if another server
+// was listening for heartbeats from since to until and that period overlaps this
+// server's. A new server then applies the same timeouts as the others.
 func (t *Tracker) adoptListeningSinceLocked(since, until, now time.Time) {
 	ours := t.observeClockLocked(now)
 	if !since.IsZero() && since.Before(ours) && until.After(ours) && now.Sub(until).Abs() < serverTimeout {

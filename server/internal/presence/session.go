@@ -130,7 +130,7 @@ func (t *Tracker) RequestHello(nodeID string) {
 }
 
 // RequestJournalCheck sets [FollowUp.CheckJournal] for the node's next heartbeat. Call
-// it if a check has failed.
+// it if the journal check could not be completed, so that it is retried.
 func (t *Tracker) RequestJournalCheck(nodeID string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -151,8 +151,9 @@ func (t *Tracker) Hello(nodeID string) (*api.Hello, api.AgentSession) {
 	return nil, api.AgentSession{}
 }
 
-// LastSeen returns the time of the node's last heartbeat, even one that was shed,
-// if it came from the given session. Otherwise it returns the zero time.
+// LastSeen returns the time of the node's last heartbeat, if it came from the given
+// session, and the zero time otherwise. A heartbeat counts even if the server rejected
+// it because of overload.
 func (t *Tracker) LastSeen(nodeID string, id api.AgentSession) (at time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

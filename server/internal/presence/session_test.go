@@ -69,7 +69,8 @@ func TestHelloIsRequestedOncePerSession(t *testing.T) {
 			t.Errorf("Hello = %+v, want nil for a new session", n.Hello)
 		}
 		check("new session with hello", restarted, hello, false)
-		stored := f.Store.Bus().Shared() // for other servers
+		// The hello is stored in the database only if other servers may need it.
+		stored := f.Store.Bus().Shared()
 		check("after a server restart", restarted.WithServer(f.Restarted()), api.HeartbeatRequest{}, !stored)
 	})
 }

@@ -41,7 +41,8 @@ func elapse(t *testing.T, d time.Duration, servers ...*servertest.Fleet) {
 	}
 }
 
-// heartbeatWithSeq returns a heartbeat that reports whether Docker is available.
+// heartbeatWithSeq returns a heartbeat with the given sequence number that reports
+// whether Docker is available.
 func heartbeatWithSeq(seq int64, docker bool) api.HeartbeatRequest {
 	return api.HeartbeatRequest{
 		Seq: seq, TransportStatus: &api.TransportStatus{Transport: "long_poll"},
@@ -155,7 +156,7 @@ func TestServersShowTheSameNode(t *testing.T) {
 	}
 }
 
-func TestLateStatusDoesNotMoveANodeBackward(t *testing.T) {
+func TestDelayedStatusDoesNotOverwriteNewerStatus(t *testing.T) {
 	a, b := servertest.Pair(t)
 	onA := a.Join(t, "web")
 	onB, id := onA.WithServer(b), onA.ID
@@ -184,7 +185,7 @@ func TestLateStatusDoesNotMoveANodeBackward(t *testing.T) {
 	}
 }
 
-func TestStreamCountsWhileItsServerRuns(t *testing.T) {
+func TestEventStreamIsReportedOpenOnlyWhileItsServerRuns(t *testing.T) {
 	a, b := servertest.Pair(t)
 	agent := a.Join(t, "web")
 	agent.Heartbeat(t, api.HeartbeatRequest{})
@@ -224,6 +225,7 @@ func TestStreamCountsWhileItsServerRuns(t *testing.T) {
 	want("its server was killed", a, "NoStream")
 }
 
+// flushSignal is a ResponseWriter that sends on flushed when the handler flushes it.
 type flushSignal struct {
 	*httptest.ResponseRecorder
 	flushed chan struct{}
@@ -254,6 +256,7 @@ func TestHeartbeatsLostWithAServerDoNotMakeANodeOffline(t *testing.T) {
 	wantEvents(t, a, "node_offline", 1)
 }
 
+// A server sheds (rejects) heartbeats when it is overloaded.
 func TestHeartbeatsShedByAnotherServerKeepANodeOnline(t *testing.T) {
 	a, b := servertest.Pair(t)
 	agent := a.Join(t, "web")
@@ -294,7 +297,7 @@ func TestDatabaseOutageDoesNotMakeNodesOffline(t *testing.T) {
 			if f.Presence.Flush(t.Context()) == nil {
 				t.Fatal("Flush() succeeded during the outage")
 			}
-			f.Presence.IdleTime(time.Time{}, a.Clock.Now()) // so that it is not a clock jump
+			f.Presence.IdleTime(time.Time{}, a.Clock.Now()) // so that the elapsed time does not look like a clock jump
 		}
 	}
 	a.Exec(t, `ALTER TABLE unavailable RENAME TO node_status_log`)
@@ -315,6 +318,8 @@ func TestDatabaseOutageDoesNotMakeNodesOffline(t *testing.T) {
 	}
 }
 
+// A server that cannot store heartbeats, but still shares node status with the other
+// server, is not in an outage: a node that stops sending heartbeats still goes offline.
 func TestBacklogOfHeartbeatsIsNotAnOutage(t *testing.T) {
 	a, b := servertest.Pair(t)
 	alive, dead := a.Join(t, "alive"), a.Join(t, "dead")
@@ -337,7 +342,7 @@ func TestBacklogOfHeartbeatsIsNotAnOutage(t *testing.T) {
 	wantEvents(t, a, "node_offline", 1)
 }
 
-func TestLogRetainsOfflineNodesButNotRemovedOnes(t *testing.T) {
+func TestStatusLogRetainsOfflineNodesButNotRevokedNodes(t *testing.T) {
 	a, b := servertest.Pair(t)
 	offline, revoked := a.Join(t, "offline"), a.Join(t, "revoked")
 	for _, agent := range []*servertest.Agent{offline, revoked} {

@@ -9,8 +9,11 @@ import (
 
 // shedState records the heartbeats of a node that the server was too busy to read.
 type shedState struct {
-	at       time.Time
-	holder   api.AgentSession // the last session to be shed while it was the active session
+	at time.Time // when a heartbeat from any agent session was last shed (rejected)
+
+	// holderAt is when a heartbeat from the node's active session was last shed, and
+	// holder is the session that was active then.
+	holder   api.AgentSession
 	holderAt time.Time
 }
 

@@ -19,7 +19,8 @@ import (
 type status struct {
 	NodeID string `json:"node_id"`
 
-	// The status of the latest heartbeat provides these fields; see [order].
+	// A merge takes these fields from whichever status has the later heartbeat; see
+	// [compareHeartbeats].
 	Generation  int64             `json:"generation"`
 	Seq         int64             `json:"seq,omitzero"`
 	SeqAt       time.Time         `json:"seq_at,omitzero"`
@@ -30,7 +31,9 @@ type status struct {
 	Desired     string            `json:"desired_digest,omitzero"`
 	Transitions []namedTransition `json:"transitions,omitzero"`
 
-	// In each of the following groups, the first field selects the newer value.
+	// Each of the following groups is merged separately. The whole group is taken from
+	// the status in which its first field is newer or greater. See [healthState],
+	// [shedState] and [sequenceTracker] for the meaning of the fields.
 	LastSeen time.Time `json:"last_seen,omitzero"`
 
 	HealthAt time.Time `json:"health_at,omitzero"`
@@ -52,7 +55,8 @@ type status struct {
 	UnsupportedProtocol  *int  `json:"unsupported_protocol,omitzero"`
 }
 
-// report is the part of a node's status that decisions depend on. It rarely changes.
+// report is the part of a node's status that the server bases decisions on, such as the
+// agent's version, capacity and health. It rarely changes.
 type report struct {
 	Session       api.AgentSession     `json:"session"`
 	Protocol      int                  `json:"protocol"`
@@ -60,7 +64,7 @@ type report struct {
 	CA            seal.Pin             `json:"ca"`
 	Capacity      capacity             `json:"capacity"`
 	Hello         *api.Hello           `json:"hello,omitzero"`
-	HelloRequests int64                `json:"hello_requests,omitzero"` // that Hello satisfies
+	HelloRequests int64                `json:"hello_requests,omitzero"` // status.HelloRequests when Hello arrived
 	Transport     *api.TransportStatus `json:"transport,omitzero"`
 	Proxy         *api.Proxy           `json:"proxy,omitzero"`
 	Health        *api.Health          `json:"health,omitzero"`
@@ -74,7 +78,7 @@ type namedTransition struct {
 	At     time.Time           `json:"at"`
 }
 
-// reportOf returns nil if s is nil.
+// reportOf builds a report from a node's session and health. It returns nil if s is nil.
 func reportOf(s *session, h *healthState) *report {
 	if s == nil {
 		return nil
@@ -97,7 +101,7 @@ func (r *report) equal(other *report) bool {
 	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
-// statusLocked returns the status of a node that has a health state.
+// statusLocked returns the status of a node, which must have an entry in t.health.
 func (t *Tracker) statusLocked(nodeID string) status {
 	s, h := t.sessions[nodeID], t.health[nodeID]
 	st := status{
@@ -124,13 +128,15 @@ func (t *Tracker) statusLocked(nodeID string) status {
 	return st
 }
 
-// order compares the latest heartbeat in st with the one that s and h hold. The
-// servers' clocks matter only for agents that do not number their heartbeats.
+// compareHeartbeats compares the latest heartbeat in st with the one recorded in s and
+// h. The result is positive if the heartbeat in st is newer. It compares generations,
+// then sequence numbers, then receipt times, so the servers' clocks matter only for
+// agents that do not number their heartbeats.
 //
-// A server starts a new generation when sequence numbers cannot order a change,
-// as for a new session. It has seen every earlier generation by then, because
-// those are stored before the agent gets a response.
-func order(st status, s *session, h *healthState) int {
+// A server increments the generation when sequence numbers cannot show which heartbeat
+// is newer, as when a new session starts. By then the server has seen every earlier
+// generation, because each one is stored before the agent gets a response.
+func compareHeartbeats(st status, s *session, h *healthState) int {
 	if s == nil {
 		return 1
 	}
@@ -185,7 +191,7 @@ func (t *Tracker) mergeSessionLocked(
 	st status, h *healthState, newer func(theirs, ours time.Time) bool,
 ) (current bool) {
 	s, r := t.sessions[st.NodeID], st.Report
-	current = order(st, s, h) >= 0
+	current = compareHeartbeats(st, s, h) >= 0
 	if s == nil {
 		s = &session{}
 		t.sessions[st.NodeID] = s
@@ -216,7 +222,8 @@ func (t *Tracker) mergeSessionLocked(
 	if s.caller.Session == r.Session && newer(st.LastStaleAt, s.sequence.lastStaleAt) {
 		s.sequence.firstStaleAt, s.sequence.lastStaleAt = st.FirstStaleAt, st.LastStaleAt
 	}
-	// Unlike a heartbeat, a status can arrive after the node has timed out here.
+	// Unlike a heartbeat, a status from another server can arrive after this server has
+	// already considered the node offline.
 	if s.lastSeen.Before(previous) || t.clock().Sub(previous) >= t.OfflineAfter() || s.transportName() != transport {
 		t.changes.add(st.NodeID)
 	}

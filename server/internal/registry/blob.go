@@ -11,10 +11,11 @@ import (
 	godigest "github.com/opencontainers/go-digest"
 )
 
-// maxSmallObjectBytes limits the size of a link or of an upload's state file.
+// maxSmallObjectBytes limits the size of an upload's state file and of a link. A link is
+// a file that contains a digest and records that a repository contains that blob.
 const maxSmallObjectBytes = 1 << 10
 
-// HasBlob reports whether a repository contains a layer or configuration. If so,
+// HasBlob reports whether a repository contains a layer or image config. If so,
 // the blob is protected from garbage collection for [gracePeriod].
 func (s *Service) HasBlob(ctx context.Context, repo, digest string) (bool, error) {
 	_, ok, err := s.useBlob(ctx, repo, digest)
@@ -95,7 +96,7 @@ func (s *Service) removeIfCorrupt(ctx context.Context, digest string) error {
 	return storageError(s.cfg.Storage.Delete(ctx, blobData(digest)))
 }
 
-// PutBlob streams a layer or configuration into a repository. It returns
+// PutBlob streams a layer or image config into a repository. It returns
 // [api.Invalid] if the content does not match the digest, and [api.TooLarge] if
 // it exceeds [maxBlobBytes]. Errors from content are wrapped.
 func (s *Service) PutBlob(ctx context.Context, repo, digest string, content io.Reader) error {

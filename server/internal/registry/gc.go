@@ -17,9 +17,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// gracePeriod is how long unreferenced content is retained after it was stored,
-// checked for or resolved. It covers the time between the first layer of a push
-// and its tag, and between [Service.Resolve] and [Retain].
+// gracePeriod is how long unreferenced content is retained after it was last used:
+// stored, resolved, or found by a client's existence check. It covers the time from
+// pushing an image's first layer to tagging the image, and from [Service.Resolve] to
+// [Retain].
 const gracePeriod = 2 * time.Hour
 
 // Prune handles [api.PruneImages].
@@ -70,15 +71,16 @@ type collector struct {
 	repos       map[string]listing
 
 	// These sets of digests span all repositories.
-	referenced contents        // reachable from a tag or an owner
+	referenced contents        // reachable from a tag or an [Owner] (a revision or build)
 	recent     contents        // reachable from recently used content
 	unlinked   map[string]bool // manifests that were removed from a repository
 	result     api.PruneImagesResponse
 }
 
-// collect removes the links that each repository does not need, and then the
-// blobs that no repository links to. In that order, an interruption leaves only
-// garbage for the next run.
+// collect runs one garbage collection. Blobs are shared, and a repository refers to
+// each of its blobs with a link file. collect first removes the links that each
+// repository does not need, and then the blobs that no repository links to. In that
+// order, an interruption leaves unreferenced blobs but never a dangling link.
 func (s *Service) collect(ctx context.Context, ignoreGrace bool) (api.PruneImagesResponse, error) {
 	c := &collector{
 		Service: s, ignoreGrace: ignoreGrace, cutoff: s.cfg.Clock().Add(-gracePeriod),
@@ -149,7 +151,7 @@ func (c *collector) sweepRepository(ctx context.Context, repo string, owned []st
 		return err
 	}
 	for other := range c.repos {
-		if strings.HasPrefix(other, repo+"/") { // such as shop/web in shop
+		if strings.HasPrefix(other, repo+"/") { // keep nested repositories, such as shop/web in shop
 			return c.remove(ctx, path.Join(repositoryDir(repo), tagsDir))
 		}
 	}

@@ -16,11 +16,11 @@ import (
 
 func TestPruneRetainsReferencedContent(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
-		f := serve(t, fleet)
+		f := serveRegistry(t, fleet)
 		garbage := newImage("amd64", "base", "garbage")
 		f.push("shop:1", garbage)
 		f.push("shop:1", newIndex(newImage("amd64", "base", "amd"), newImage("arm64", "arm")))
-		built := f.store("shop.build", newImage("amd64", "base", "built")).Image()
+		built := f.storeUntagged("shop.build", newImage("amd64", "base", "built")).Image()
 		f.retain("shop", "build 1", built)
 		f.retain("shop", "build 3", built)
 		f.update(func(tx *store.Tx) error { return registry.Release(tx, "build 1") })
@@ -37,14 +37,14 @@ func TestPruneRetainsReferencedContent(t *testing.T) {
 		if got := must(f.Registry.Usage(t.Context())); got.SizeBytes != before.SizeBytes-size || got.Blobs != before.Blobs-3 {
 			t.Errorf("Usage() = %+v, want 3 blobs and %d bytes less than %+v", got, size, before)
 		}
-		f.wantImage("shop@"+idOf(garbage), false)
+		f.wantImage("shop@"+manifestDigest(garbage), false)
 		f.wantImage("shop:1", true)
 
 		f.remove("shop:1")
 		f.Clock.Advance(pastGrace)
 		f.check(f.Registry.Sweep(t.Context()))
 		f.wantImage(built, true)
-		f.want(200, `["shop.build"]`, "GET", "/v2/_catalog", "")
+		f.wantResponse(200, `["shop.build"]`, "GET", "/v2/_catalog", "")
 
 		f.update(func(tx *store.Tx) error { return registry.Release(tx, "build 3") })
 		must(f.Registry.Prune(t.Context(), api.PruneImagesRequest{All: true}))
@@ -54,11 +54,11 @@ func TestPruneRetainsReferencedContent(t *testing.T) {
 	})
 }
 
-func TestPruneSkipsOperationsInProgress(t *testing.T) {
+func TestPruneRetainsContentOfPushesAndDeploysInProgress(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	skipped, resolved := newImage("amd64", "skipped"), newImage("amd64", "resolved")
-	f.store("shop", skipped)
+	f.storeUntagged("shop", skipped)
 	f.push("shop/web:1", resolved)
 	stale := f.startUpload("blog")
 	body, bodyWriter := io.Pipe()
@@ -68,17 +68,17 @@ func TestPruneSkipsOperationsInProgress(t *testing.T) {
 	f.Clock.Advance(pastGrace)
 
 	// Simulate a push that checks for existing blobs, and a deploy that resolves a tag.
-	f.want(200, "", "HEAD", "/v2/shop/blobs/"+digestOf("skipped"), "")
-	f.want(200, "", "HEAD", "/v2/shop/blobs/"+must(skipped.ConfigName()).String(), "")
+	f.wantResponse(200, "", "HEAD", "/v2/shop/blobs/"+digestOf("skipped"), "")
+	f.wantResponse(200, "", "HEAD", "/v2/shop/blobs/"+must(skipped.ConfigName()).String(), "")
 	f.wantImage("shop/web:1", true)
 	f.remove("shop/web:1")
 	fresh := f.startUpload("blog")
 	f.prune()
 
-	f.want(201, "", "PUT", "/v2/shop/manifests/1", string(must(skipped.RawManifest())))
-	f.wantImage("shop/web@"+idOf(resolved), true)
-	f.want(404, "", "GET", stale, "")
-	f.want(204, "", "GET", fresh, "")
+	f.wantResponse(201, "", "PUT", "/v2/shop/manifests/1", string(must(skipped.RawManifest())))
+	f.wantImage("shop/web@"+manifestDigest(resolved), true)
+	f.wantResponse(404, "", "GET", stale, "")
+	f.wantResponse(204, "", "GET", fresh, "")
 	must(io.WriteString(bodyWriter, "ow"))
 	f.check(bodyWriter.Close())
 	f.check(<-done)
@@ -109,7 +109,7 @@ func TestPruneDuringPushes(t *testing.T) {
 func TestPruneIsPausedAfterRestore(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	image := f.store("shop.build", newImage("amd64", "newer than the backup")).Image()
+	image := f.storeUntagged("shop.build", newImage("amd64", "newer than the backup")).Image()
 	f.update(fleetpause.Set)
 	f.Clock.Advance(pastGrace)
 	f.check(f.Registry.Sweep(t.Context()))

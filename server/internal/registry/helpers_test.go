@@ -39,10 +39,10 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	return serve(t, servertest.New(t, servertest.SQLite(t)))
+	return serveRegistry(t, servertest.New(t, servertest.SQLite(t)))
 }
 
-func serve(t *testing.T, fleet *servertest.Fleet) *fixture {
+func serveRegistry(t *testing.T, fleet *servertest.Fleet) *fixture {
 	t.Helper()
 	server := httptest.NewServer(registry.NewHandler(fleet.Registry, fleet.Operators, fleet.Audit))
 	t.Cleanup(server.Close)
@@ -101,7 +101,7 @@ type artifact interface {
 	Digest() (v1.Hash, error)
 }
 
-func idOf(a artifact) string { return must(a.Digest()).String() }
+func manifestDigest(a artifact) string { return must(a.Digest()).String() }
 
 func (f *fixture) ref(reference string) name.Reference {
 	return must(name.ParseReference(strings.TrimPrefix(f.url, "http://") + "/" + reference))
@@ -116,8 +116,8 @@ func (f *fixture) push(reference string, a artifact) {
 	f.check(remote.Push(f.ref(reference), a, f.auth()))
 }
 
-// store adds an image without a tag, as a mirror does.
-func (f *fixture) store(repo string, image v1.Image) registry.Manifest {
+// storeUntagged adds an image without a tag, as image mirroring does.
+func (f *fixture) storeUntagged(repo string, image v1.Image) registry.Manifest {
 	f.t.Helper()
 	f.putBlob(repo, string(must(image.RawConfigFile())))
 	for _, layer := range must(image.Layers()) {
@@ -159,7 +159,8 @@ func (f *fixture) prune() api.PruneImagesResponse {
 	return res
 }
 
-// wantImage checks whether an image is complete.
+// wantImage checks that an image and all of its parts exist if want is true, and that
+// resolving the image fails with NotFound otherwise.
 func (f *fixture) wantImage(reference string, want bool) {
 	f.t.Helper()
 	_, err := f.Registry.Resolve(f.t.Context(), reference, registry.Access{})
@@ -175,9 +176,10 @@ func (f *fixture) blobPath(digest string) string {
 	return filepath.Join(f.Config.RegistryStorage.String(), "docker/registry/v2/blobs/sha256", hex[:2], hex, "data")
 }
 
-// want sends a request with a bearer token and header, a list of names and
-// values. It checks the status and that the body contains text.
-func (f *fixture) want(status int, text, method, path, body string, header ...string) http.Header {
+// wantResponse sends a request with the fixture's bearer token, and checks that the
+// response has the given status and that its body contains text. header holds
+// additional request headers as alternating names and values.
+func (f *fixture) wantResponse(status int, text, method, path, body string, header ...string) http.Header {
 	f.t.Helper()
 	req := must(http.NewRequestWithContext(f.t.Context(), method, f.url+path, strings.NewReader(body)))
 	req.Header.Set("Authorization", "Bearer "+f.token)
@@ -195,5 +197,5 @@ func (f *fixture) want(status int, text, method, path, body string, header ...st
 
 func (f *fixture) startUpload(repo string) (location string) {
 	f.t.Helper()
-	return f.want(202, "", "POST", "/v2/"+repo+"/blobs/uploads/", "").Get("Location")
+	return f.wantResponse(202, "", "POST", "/v2/"+repo+"/blobs/uploads/", "").Get("Location")
 }

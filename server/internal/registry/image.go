@@ -17,7 +17,8 @@ import (
 )
 
 // List handles [api.ListImages]. The manifests of an index are not listed
-// separately, unless they have a tag or an owner of their own.
+// separately, unless they have a tag or an [Owner] (a revision or build that uses
+// them) of their own.
 func (s *Service) List(ctx context.Context, req api.ListImagesRequest) (page api.Page[api.Image], err error) {
 	only := strings.TrimPrefix(req.Repository, api.RegistryHost+"/")
 	if req.Repository != "" {
@@ -65,8 +66,8 @@ func allowedRepositories(ctx context.Context, all map[string]listing) []string {
 	})
 }
 
-// visibleOwners returns the owners of all images, with the labels that the caller
-// may see.
+// visibleOwners returns the owners of all images. If the caller's token is limited to
+// certain apps, the labels of other apps' owners are replaced with "another app".
 func (s *Service) visibleOwners(ctx context.Context) (all retained, err error) {
 	err = s.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		all, err = loadRetained(tx)
@@ -98,7 +99,7 @@ func (s *Service) listImages(
 		m, err := s.loadManifest(ctx, repo, digest)
 		var image api.Image
 		if err == nil {
-			image, err = s.image(ctx, repo, m, tags[digest], owners[digest])
+			image, err = s.describeImage(ctx, repo, m, tags[digest], owners[digest])
 		}
 		if errors.Is(err, errMissing) {
 			continue
@@ -116,8 +117,8 @@ func (s *Service) listImages(
 	}), nil
 }
 
-// image describes a manifest to operators.
-func (s *Service) image(
+// describeImage returns the operator API's representation of a manifest.
+func (s *Service) describeImage(
 	ctx context.Context, repo string, m *manifest, tags []string, owners []Owner,
 ) (api.Image, error) {
 	image := api.Image{Repository: repo, Digest: m.Digest.String(), Tags: tags}
@@ -143,7 +144,8 @@ func (s *Service) image(
 }
 
 // pushedAt returns when a manifest was last pushed. If no time is recorded, it
-// uses the modification time of the manifest's directory or, on S3, of its link.
+// uses the modification time of the manifest's directory or, on S3, of the link file
+// in that directory.
 func (s *Service) pushedAt(ctx context.Context, repo, digest string) (time.Time, error) {
 	links := manifestLinks(repo)
 	text, err := s.readSmallObject(ctx, links.pushedAt(digest))
@@ -171,7 +173,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteImageRequest) (api.I
 		return api.Image{}, err
 	}
 	var image api.Image
-	err = s.withTags(ctx, name.repository, func(ctx context.Context) (err error) {
+	err = s.withTagLock(ctx, name.repository, func(ctx context.Context) (err error) {
 		image, err = s.untag(ctx, name, owners[name.repository])
 		return err
 	})
@@ -204,7 +206,7 @@ func (s *Service) untag(ctx context.Context, name imageName, owners map[string][
 		return api.Image{}, api.Errorf(api.NotFound,
 			"image %s has no tags to remove; garbage collection deletes it once nothing needs it", name)
 	}
-	image, err := s.image(ctx, repo, m, remaining, owners[digest])
+	image, err := s.describeImage(ctx, repo, m, remaining, owners[digest])
 	if err != nil {
 		return api.Image{}, storageError(err)
 	}

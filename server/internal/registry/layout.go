@@ -48,7 +48,7 @@ func uploadDir(repo, id string) string { return path.Join(repositoriesDir, repo,
 // linkDir is a directory with a subdirectory for each linked digest.
 type linkDir string
 
-// blobLinks returns the directory of a repository's layers and configurations.
+// blobLinks returns the directory of a repository's links to layers and image configs.
 func blobLinks(repo string) linkDir { return linkDir(path.Join(repositoriesDir, repo, layersDir)) }
 
 // manifestLinks returns the directory of a repository's manifests and indexes.
@@ -70,8 +70,8 @@ type listing struct {
 	uploads          map[string]int64 // size in bytes, by ID
 }
 
-// listRepositories lists the repository named root and the repositories nested in
-// it, by name. An empty root lists all repositories.
+// listRepositories returns a map from repository name to listing, for the repository
+// named root and those nested under it. An empty root lists all repositories.
 func (s *Service) listRepositories(ctx context.Context, root string) (map[string]listing, error) {
 	objects, err := s.cfg.Storage.List(ctx, repositoryDir(root))
 	repos := map[string]listing{}
@@ -107,7 +107,7 @@ func (l listing) add(name string, o blob.Object) {
 	} else if tag, file := split(tagsDir); file == "current/link" && tagPattern.MatchString(tag) {
 		l.tags[tag] = true
 	} else if id, file := split(uploadsDir); file == uploadStateFile {
-		l.uploads[id] += 0
+		l.uploads[id] += 0 // list the upload even if it has no data yet
 	} else if id != "" {
 		l.uploads[id] += o.Size
 	}

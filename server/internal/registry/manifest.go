@@ -127,8 +127,9 @@ func (s *Service) loadManifest(ctx context.Context, repo, digest string) (*manif
 // bytes, that the manifests declare.
 type contents map[string]int64
 
-// reachable returns the given manifests of a repository and all that they refer
-// to. It includes manifests that are missing, but not their references.
+// reachable returns the manifests with the digests in roots, and every manifest and
+// blob that they refer to, directly or indirectly. A manifest that is missing from
+// the repository is included with [missingSize].
 func (s *Service) reachable(ctx context.Context, repo string, roots ...string) (contents, error) {
 	found, visited := contents{}, map[string]bool{}
 	for queue := slices.Clone(roots); len(queue) > 0; queue = queue[1:] {
@@ -255,8 +256,8 @@ func (s *Service) putManifest(ctx context.Context, repo, mediaType string, conte
 	return s.describe(ctx, repo, m)
 }
 
-// checkLinked returns [api.Invalid] unless links has all of the content, with the
-// declared sizes.
+// checkLinked returns [api.Invalid] unless every referenced blob or manifest has a
+// link in the directory links and has the size that its descriptor declares.
 func (s *Service) checkLinked(ctx context.Context, links linkDir, references []v1.Descriptor) error {
 	for _, ref := range references {
 		digest := ref.Digest.String()

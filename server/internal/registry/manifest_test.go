@@ -9,7 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// Digests become file names, and URLs would bypass the registry.
+// parseManifest must reject invalid digests, because digests are used as file names,
+// and descriptors with URLs, because clients would fetch them outside the registry.
 func FuzzParseManifest(f *testing.F) {
 	descriptor := `{"size": 1, "digest": "sha256:` + strings.Repeat("0", 64) + `"}`
 	f.Add([]byte(`{"schemaVersion": 2, "config": ` + descriptor + `, "layers": [` + descriptor + `]}`))

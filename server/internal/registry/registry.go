@@ -42,19 +42,19 @@ type Service struct {
 // New returns a Service. It does no I/O.
 func New(cfg Config) *Service { return &Service{cfg: cfg} }
 
-// gcLock is held exclusively by garbage collection. The order of the locks is:
-// upload, garbage collection, tags.
+// gcLock is held exclusively by garbage collection. Locks must be acquired in this
+// order: an upload's lock, gcLock, a repository's tag lock.
 const gcLock = "registry garbage collection"
 
-// withoutGC runs fn while no server collects garbage, so that it can add content or
-// mark it as used. fn must not wait for a client.
+// withoutGC runs fn while garbage collection is blocked on all servers, so that fn can
+// safely add content or mark content as used. fn must not wait for a client.
 func (s *Service) withoutGC(ctx context.Context, fn func(context.Context) error) error {
 	return s.cfg.Store.WithLock(ctx, gcLock, store.LockShared, fn)
 }
 
-// withTags is like withoutGC, and also serializes changes to a repository's tags. fn
-// is not canceled if the client disconnects, because its outcome would be unknown.
-func (s *Service) withTags(ctx context.Context, repo string, fn func(context.Context) error) error {
+// withTagLock is like withoutGC, and also serializes changes to a repository's tags.
+// fn is not canceled if the client disconnects, because its outcome would be unknown.
+func (s *Service) withTagLock(ctx context.Context, repo string, fn func(context.Context) error) error {
 	return s.withoutGC(ctx, func(ctx context.Context) error {
 		return s.cfg.Store.WithLock(ctx, "registry tags "+repo, store.LockExclusive|store.LockNoCancel, fn)
 	})

@@ -45,7 +45,7 @@ func TestAppendUpload(t *testing.T) {
 
 	f.check(send("a", 5, false, "56789"))
 	f.check(send("a", 10, true, ""))
-	f.check(send("a", 10, true, "")) // the response was lost
+	f.check(send("a", 10, true, "")) // a retry, as after a lost response
 	wantStatus("shop.build", "b", 10, true)
 	wantStatus("blog.build", "c", 0, false)
 	_, err := f.Registry.UploadStatus(ctx, "shop.build", "a", "sha256:..")
@@ -55,7 +55,7 @@ func TestAppendUpload(t *testing.T) {
 func TestPutIndex(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	amd, arm := f.store("shop.build", newImage("amd64", "a")), f.store("shop.build", newImage("arm64", "b"))
+	amd, arm := f.storeUntagged("shop.build", newImage("amd64", "a")), f.storeUntagged("shop.build", newImage("arm64", "b"))
 	index := must(f.Registry.PutIndex(t.Context(), "shop.build", []string{amd.Digest, arm.Digest}))
 	again := must(f.Registry.PutIndex(t.Context(), "shop.build", []string{arm.Digest, amd.Digest}))
 	if again.Digest != index.Digest {
@@ -63,7 +63,7 @@ func TestPutIndex(t *testing.T) {
 	}
 	image, err := remote.Image(f.ref("shop.build@"+index.Digest), f.auth(),
 		remote.WithPlatform(v1.Platform{OS: "linux", Architecture: "arm64"}))
-	if err != nil || idOf(image) != arm.Digest {
+	if err != nil || manifestDigest(image) != arm.Digest {
 		t.Errorf("pulling linux/arm64 = %v, %v; want %s", image, err, arm.Digest)
 	}
 	_, err = f.Registry.PutIndex(t.Context(), "blog.build", []string{amd.Digest})
@@ -86,11 +86,11 @@ func TestNodeReadsOnlyItsImages(t *testing.T) {
 	s := registry.New(registry.Config{
 		Store: f.Store, Storage: f.Config.RegistryStorage, Clock: f.Clock.Now, Log: f.Config.Log,
 		Consumers: []registry.Consumer{assignments{"a": {
-			api.InternalImage("shop", idOf(index)), lost,
-			api.InternalImage("shop", idOf(other)), "beckon.internal/payroll:1", "payroll@" + idOf(other),
+			api.InternalImage("shop", manifestDigest(index)), lost,
+			api.InternalImage("shop", manifestDigest(other)), "beckon.internal/payroll:1", "payroll@" + manifestDigest(other),
 		}}},
 	})
-	for _, digest := range []string{idOf(index), idOf(image), must(image.ConfigName()).String(), digestOf("layer")} {
+	for _, digest := range []string{manifestDigest(index), manifestDigest(image), must(image.ConfigName()).String(), digestOf("layer")} {
 		content, size, err := s.OpenForNode(t.Context(), "a", digest)
 		f.check(err)
 		if got := must(io.ReadAll(content)); digestOf(string(got)) != digest || int64(len(got)) != size {
@@ -100,7 +100,7 @@ func TestNodeReadsOnlyItsImages(t *testing.T) {
 		_, _, err = s.OpenForNode(t.Context(), "b", digest)
 		servertest.WantCode(t, "another node", err, api.NotFound)
 	}
-	for _, digest := range []string{idOf(other), digestOf("secret")} {
+	for _, digest := range []string{manifestDigest(other), digestOf("secret")} {
 		_, _, err := s.OpenForNode(t.Context(), "a", digest)
 		servertest.WantCode(t, "another image", err, api.NotFound)
 	}
@@ -133,7 +133,7 @@ func TestListAndDelete(t *testing.T) {
 	f.push("blog:1", old)
 	f.wantImage("shop:1", true) // must not change PushedAt
 	for _, label := range []string{"shop revision 10", "shop revision 9", "payroll revision 1"} {
-		f.retain(strings.Fields(label)[0], label, api.InternalImage("shop", idOf(old)))
+		f.retain(strings.Fields(label)[0], label, api.InternalImage("shop", manifestDigest(old)))
 	}
 
 	var got []string
@@ -149,7 +149,7 @@ func TestListAndDelete(t *testing.T) {
 	}
 	page := must(f.Registry.List(servertest.Operator(t, api.ScopeRead, "shop"), api.ListImagesRequest{}))
 	want := api.Image{
-		Repository: "shop", Digest: idOf(old), Tags: []string{"1"}, Platforms: []string{"linux/amd64"},
+		Repository: "shop", Digest: manifestDigest(old), Tags: []string{"1"}, Platforms: []string{"linux/amd64"},
 		SizeBytes: must(old.Size()) + int64(len(must(old.RawConfigFile()))+len("old")),
 		UsedBy:    []string{"another app", "shop revision 9", "shop revision 10"}, PushedAt: pushedAt,
 	}
@@ -160,9 +160,9 @@ func TestListAndDelete(t *testing.T) {
 	if got := f.remove("beckon.internal/shop").Tags; !slices.Equal(got, []string{"2"}) {
 		t.Errorf("remaining tags = %v, want [2]", got)
 	}
-	f.remove("shop@" + idOf(index))
+	f.remove("shop@" + manifestDigest(index))
 	for reference, code := range map[string]api.Code{
-		"shop:2": api.NotFound, "shop@" + idOf(index): api.NotFound, "Shop": api.Invalid, "": api.Invalid,
+		"shop:2": api.NotFound, "shop@" + manifestDigest(index): api.NotFound, "Shop": api.Invalid, "": api.Invalid,
 	} {
 		_, err := f.Registry.Delete(servertest.Admin(t), api.DeleteImageRequest{Reference: reference})
 		servertest.WantCode(t, "delete "+reference, err, code)

@@ -66,11 +66,11 @@ func (s *Service) findManifest(ctx context.Context, name imageName) (*manifest, 
 }
 
 func notFound(name imageName) error {
-	return api.Errorf(api.NotFound, "image %s is not in the built-in registry; %s", name, remedy(name.repository))
+	return api.Errorf(api.NotFound, "image %s is not in the built-in registry; %s", name, missingImageHint(name.repository))
 }
 
-// remedy describes how to replace a missing image of a repository.
-func remedy(repo string) string {
+// missingImageHint describes how to replace a missing image of a repository.
+func missingImageHint(repo string) string {
 	if checkWritable(repo) != nil {
 		return "deploy the app again to build or mirror it (server backups do not include images)"
 	}
@@ -94,13 +94,14 @@ func (s *Service) checkComplete(ctx context.Context, name imageName, root string
 				return err
 			}
 			return api.Errorf(api.NotFound, "image %s is incomplete: %s is missing or corrupt on the server; %s",
-				name, digest, remedy(name.repository))
+				name, digest, missingImageHint(name.repository))
 		}
 	}
 	return nil
 }
 
-// Consumer finds the images that nodes may read.
+// A Consumer is a part of the server that assigns images to nodes. A node may read
+// only the images that are assigned to it.
 type Consumer interface {
 	// NodeImages returns the images that are assigned to a node. References to
 	// other registries and references without a digest are ignored.
@@ -133,7 +134,7 @@ func (s *Service) OpenForNode(
 		if content, err = s.openBlob(ctx, digest, size); !errors.Is(err, errMissing) {
 			return content, size, storageError(err)
 		}
-		err = api.Errorf(api.NotFound, "image %s is missing or incomplete on the server; %s", name, remedy(name.repository))
+		err = api.Errorf(api.NotFound, "image %s is missing or incomplete on the server; %s", name, missingImageHint(name.repository))
 	}
 	return nil, 0, err
 }

@@ -15,8 +15,8 @@ type Owner struct {
 }
 
 // Retain protects images and everything they refer to from garbage collection
-// until [Release]. It adds to the owner's images, is idempotent, and ignores
-// references to other registries.
+// until [Release]. Images that the owner already retains stay retained. Retain is
+// idempotent and ignores references to other registries.
 //
 // It does not check that an image exists. The image must have been stored or
 // resolved within [gracePeriod], or be retained by another owner.
@@ -43,7 +43,7 @@ func Retain(tx *store.Tx, owner Owner, images ...string) error {
 	return nil
 }
 
-// Release undoes [Retain] for the owners with the given IDs, if there are any.
+// Release undoes [Retain] for the owners with the given IDs. Unknown IDs are ignored.
 func Release(tx *store.Tx, ownerIDs ...string) error {
 	for _, id := range ownerIDs {
 		if _, err := tx.Exec(`DELETE FROM registry_references WHERE owner = $1`, id); err != nil {

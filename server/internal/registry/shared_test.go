@@ -22,14 +22,14 @@ import (
 // testSharedStorage alternates between two servers that have the same storage.
 func testSharedStorage(t *testing.T, a, b *fixture) {
 	location := a.startUpload("shop")
-	b.want(202, "", "PATCH", location, "0123")
-	a.want(416, "byte 4", "PATCH", location, "0123", "Content-Range", "0-3")
-	a.want(202, "", "PATCH", location, "45")
+	b.wantResponse(202, "", "PATCH", location, "0123")
+	a.wantResponse(416, "byte 4", "PATCH", location, "0123", "Content-Range", "0-3")
+	a.wantResponse(202, "", "PATCH", location, "45")
 	b.prune()
-	stored := b.want(201, "", "PUT", location+"?digest="+digestOf("0123456789"), "6789").Get("Location")
-	a.want(206, "345", "GET", stored, "", "Range", "bytes=3-5")
-	a.want(404, "", "GET", location, "")
-	a.want(201, "", "POST", "/v2/shop/blobs/uploads/?digest="+digestOf(""), "")
+	stored := b.wantResponse(201, "", "PUT", location+"?digest="+digestOf("0123456789"), "6789").Get("Location")
+	a.wantResponse(206, "345", "GET", stored, "", "Range", "bytes=3-5")
+	a.wantResponse(404, "", "GET", location, "")
+	a.wantResponse(201, "", "POST", "/v2/shop/blobs/uploads/?digest="+digestOf(""), "")
 
 	for i, f := range []*fixture{a, b, a} {
 		status, err := f.Registry.AppendUpload(
@@ -38,19 +38,19 @@ func testSharedStorage(t *testing.T, a, b *fixture) {
 			t.Fatalf("AppendUpload(chunk %d) = %+v, %v", i, status, err)
 		}
 	}
-	b.want(200, "xxx", "GET", "/v2/shop.build/blobs/"+digestOf("xxx"), "")
+	b.wantResponse(200, "xxx", "GET", "/v2/shop.build/blobs/"+digestOf("xxx"), "")
 
 	image := newImage("amd64", "layer")
 	a.push("shop/web:1", image)
 	must(b.Registry.Prune(t.Context(), api.PruneImagesRequest{All: true}))
 	a.wantImage("shop/web:1", true)
-	a.want(200, `["shop/web"]`, "GET", "/v2/_catalog", "")
+	a.wantResponse(200, `["shop/web"]`, "GET", "/v2/_catalog", "")
 	if page := must(b.Registry.List(servertest.Admin(t), api.ListImagesRequest{})); len(page.Items) != 1 {
 		t.Errorf("List() = %+v, want one image", page.Items)
 	}
 	b.remove("shop/web:1")
 	must(b.Registry.Prune(t.Context(), api.PruneImagesRequest{All: true}))
-	a.wantImage("shop/web@"+idOf(image), false) // although server a has cached the manifest
+	a.wantImage("shop/web@"+manifestDigest(image), false) // although server a has cached the manifest
 	if left := must(a.Config.RegistryStorage.List(t.Context(), "")); len(left) > 0 {
 		t.Errorf("storage = %v, want it empty", left)
 	}
@@ -58,7 +58,7 @@ func testSharedStorage(t *testing.T, a, b *fixture) {
 
 func TestServersShareDirectory(t *testing.T) {
 	a, b := servertest.Pair(t)
-	testSharedStorage(t, serve(t, a), serve(t, b))
+	testSharedStorage(t, serveRegistry(t, a), serveRegistry(t, b))
 }
 
 func TestServersShareS3(t *testing.T) {
@@ -69,14 +69,14 @@ func TestServersShareS3(t *testing.T) {
 	fleet.Reconfigure(func(c *wiring.Config) {
 		c.RegistryStorage = must(blob.NewS3("s3://"+s3.Bucket+"/registry", s3.Endpoint, ""))
 	})
-	a := serve(t, fleet)
-	testSharedStorage(t, a, serve(t, fleet.Restarted()))
+	a := serveRegistry(t, fleet)
+	testSharedStorage(t, a, serveRegistry(t, fleet.Restarted()))
 
 	large := strings.Repeat("0123456789", 2<<20) // several parts, both when staged and when stored
 	a.putBlob("shop", large)
-	a.want(206, "789", "GET", "/v2/shop/blobs/"+digestOf(large), "", "Range", "bytes=-3")
+	a.wantResponse(206, "789", "GET", "/v2/shop/blobs/"+digestOf(large), "", "Range", "bytes=-3")
 	s3.Stop()
-	a.want(503, "storage is unavailable", "GET", "/v2/shop/blobs/"+digestOf(large), "")
+	a.wantResponse(503, "storage is unavailable", "GET", "/v2/shop/blobs/"+digestOf(large), "")
 }
 
 // beforeTouch calls a function before each Touch.
@@ -92,7 +92,7 @@ func (b beforeTouch) Touch(ctx context.Context, name string, now time.Time) erro
 
 func TestPruneSkipsContentUsedByAnotherServer(t *testing.T) {
 	fleetA, fleetB := servertest.Pair(t)
-	a, b := serve(t, fleetA), serve(t, fleetB)
+	a, b := serveRegistry(t, fleetA), serveRegistry(t, fleetB)
 	body, bodyWriter := io.Pipe()
 	done := make(chan error)
 	go func() { done <- a.Registry.PutBlob(t.Context(), "shop", digestOf("slow"), body) }()
@@ -122,7 +122,7 @@ func TestTagMatchesOutcomeOfFailedCommit(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	proxy := storetest.NewProxy(t, storetest.MigratedPostgres(t))
-	f := serve(t, servertest.New(t, proxy.URL))
+	f := serveRegistry(t, servertest.New(t, proxy.URL))
 	f.push("shop/web:1", newImage("amd64", "layer"))
 	remove := func(beforeCommit func(*store.Tx) error) error {
 		ctx := store.WithPreCommitHook(servertest.Admin(t), beforeCommit)

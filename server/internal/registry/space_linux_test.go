@@ -21,7 +21,8 @@ func TestUploadLeavesDiskSpaceForTheDatabase(t *testing.T) {
 	dir := f.Config.RegistryStorage.String()
 	f.check(os.Mkdir(dir, 0o700))
 
-	// Only this thread sees the mount. It is never unlocked, so it exits with the test.
+	// Only this thread sees the mount. The thread is never unlocked, so it exits
+	// when the test ends.
 	runtime.LockOSThread()
 	f.check(syscall.Unshare(syscall.CLONE_NEWNS))
 	f.check(syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))

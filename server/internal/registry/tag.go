@@ -16,7 +16,7 @@ import (
 )
 
 // tagDigest returns the digest that a tag points to, or "" if there is no such
-// tag or its link is corrupt.
+// tag or the file that stores its digest is corrupt.
 func (s *Service) tagDigest(ctx context.Context, repo, tag string) (string, error) {
 	digest, err := s.readSmallObject(ctx, tagLink(repo, tag))
 	if ignoreMissing(err) != nil {
@@ -28,9 +28,9 @@ func (s *Service) tagDigest(ctx context.Context, repo, tag string) (string, erro
 	return digest, nil
 }
 
-// IsTrusted reports whether a deploy token cannot have chosen the image that reference
-// resolved to. That is the case if reference has a digest, or if image is the last one
-// that an admin pushed to the tag.
+// IsTrusted reports whether image, which reference resolved to, is certain not to have
+// been substituted by a non-admin's push. That is the case if reference has a digest, or
+// if image is the last one that an admin pushed to the tag.
 func (s *Service) IsTrusted(ctx context.Context, reference, image string) (bool, error) {
 	name, err := parseName(reference)
 	if err != nil || name.digest != "" {
@@ -108,11 +108,11 @@ func (s *Service) setTag(ctx context.Context, repo, tag, digest string) error {
 	return s.write(ctx, tagLink(repo, tag), []byte(digest))
 }
 
-// moveTags points tags at digest, or removes them if digest is empty, and
-// commits e with the request's audit entry and its response, res. On failure it
-// restores the tags, unless the commit may have succeeded: an idempotent retry
-// would then replay res for a change that was undone.
-// Call it in [Service.withTags].
+// moveTags points tags at digest, or removes them if digest is empty. It then records
+// the event e, the request's audit entry and the response res in one transaction. On
+// failure it restores the tags, unless the commit may have succeeded: an idempotent
+// retry would then replay res for a change that was undone.
+// Call it in [Service.withTagLock].
 func (s *Service) moveTags(
 	ctx context.Context, repo string, tags []string, digest string, res any, e api.Event,
 ) (err error) {
@@ -161,7 +161,7 @@ func (s *Service) push(ctx context.Context, name imageName, mediaType string, co
 		return Manifest{}, api.Errorf(api.Invalid, "the manifest does not match %s", name.digest)
 	}
 	repo := name.repository
-	err = s.withTags(ctx, repo, func(ctx context.Context) error {
+	err = s.withTagLock(ctx, repo, func(ctx context.Context) error {
 		if m, err = s.putManifest(ctx, repo, mediaType, content); err != nil {
 			return err
 		}

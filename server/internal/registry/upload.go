@@ -217,18 +217,18 @@ func (u *upload) append(ctx context.Context, content io.Reader) error {
 	return err
 }
 
-// commit verifies the upload, adds it to the repository and discards it. It replaces
-// an existing blob, which may be corrupt.
+// commit verifies the uploaded content, stores it as a blob in the repository and
+// deletes the upload. It overwrites an existing blob, because that may be corrupt.
 func (u *upload) commit(ctx context.Context, digest string) error {
 	s := u.s
 	defer u.discard(ctx)
 	if godigest.NewDigest(godigest.SHA256, u.sum).String() != digest {
 		return api.Errorf(api.Invalid, "the uploaded content does not match %s and was discarded", digest)
 	}
-	// Write the link before the blob. The link protects the blob from garbage
-	// collection, so gcLock need not be held during a long copy. Also delete the
-	// upload's state now, so that nothing can append to the staging file: the blob may
-	// be a hard link to it.
+	// Write the repository's reference to the blob (its link file) before the blob
+	// itself. The reference protects the blob from garbage collection, so gcLock need
+	// not be held during a long copy. Also delete the upload's state now, so that
+	// nothing can append to the staging file: the blob may be a hard link to it.
 	err := s.withoutGC(ctx, func(ctx context.Context) error {
 		return cmp.Or(s.link(ctx, blobLinks(u.repo), digest), s.cfg.Storage.Delete(ctx, u.name(uploadStateFile)))
 	})

@@ -15,8 +15,8 @@ import (
 )
 
 // Add implements [api.AddAgentBinary]. Adding a binary again repairs its stored
-// copy, and keeps a bundled binary from being pruned. A rejected upload leaves
-// nothing in storage.
+// copy. If that binary was bundled (installed along with the server), it then counts
+// as uploaded and is no longer pruned. A rejected upload leaves nothing in storage.
 func (s *Service) Add(
 	ctx context.Context, body io.Reader, req api.AddAgentBinaryRequest,
 ) (res api.AddAgentBinaryResponse, err error) {
@@ -94,8 +94,9 @@ func (s *Service) identify(
 }
 
 // insert adds a binary to a release, creating the release if necessary, and reports
-// whether the binary is new. Only a bundled binary may replace another, as happens
-// when a development build is rebuilt. Otherwise it returns [api.Conflict].
+// whether the binary is new. It returns [api.Conflict] if the release has a different
+// binary for the platform, unless both binaries are bundled with the server, as happens
+// when a development build is rebuilt.
 func insert(tx *store.Tx, version string, b api.AgentBinary, bundled bool) (created bool, err error) {
 	var id, oldSHA256 string
 	err = tx.QueryRow(`

@@ -32,8 +32,9 @@ func FindBinaries(dir string) (paths []string, err error) {
 	return paths, err
 }
 
-// Start imports the bundled binaries and drops binaries whose files are missing, as
-// they are after a restore on another machine. Failures are logged, because the
+// Start imports the bundled binaries, which are the agent binaries that were installed
+// with the server. It also deletes the records of binaries whose files are missing, as
+// they are after a restore on another machine. Failures are only logged, because the
 // server is useful without releases.
 func (s *Service) Start(ctx context.Context) {
 	err := s.withLock(ctx, func(ctx context.Context) error {
@@ -46,7 +47,8 @@ func (s *Service) Start(ctx context.Context) {
 }
 
 func (s *Service) importBundled(ctx context.Context) {
-	// This comes first, so that a lost upload cannot conflict with a bundled binary.
+	// Do this first, so that the record of an uploaded binary whose file is missing
+	// cannot conflict with a bundled binary.
 	if err := s.dropMissing(ctx); err != nil {
 		s.cfg.Log.Error("failed to check the stored agent binaries", "err", err)
 	}
@@ -80,7 +82,7 @@ func (s *Service) importFile(ctx context.Context, path string, seen map[string]b
 	if err != nil {
 		return err
 	}
-	// An unstamped binary was most likely built together with the server.
+	// A binary with no embedded version was most likely built together with the server.
 	if version, err = api.ParseVersion(cmp.Or(version, s.cfg.Version)); err != nil || seen[version+" "+arch] {
 		return err
 	}
@@ -149,9 +151,9 @@ func (s *Service) RenewBundled(ctx context.Context) error {
 	})
 }
 
-// isInstalled reports whether a version is bundled with this server, or with another
-// that ran recently.
-func (s *Service) isInstalled(tx *store.Tx, version string) (bool, error) {
+// isBundledWithAnyServer reports whether a version is bundled with this server, or
+// with another server that ran recently.
+func (s *Service) isBundledWithAnyServer(tx *store.Tx, version string) (bool, error) {
 	var expires time.Time
 	err := tx.QueryRow(`SELECT value FROM settings WHERE name = $1`, leaseSetting(version)).Scan(store.JSON(&expires))
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {

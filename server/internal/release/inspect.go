@@ -12,7 +12,8 @@ import (
 )
 
 // isOtherBinary reports whether a main package belongs to Beckon but is not the agent
-// for machines. All binaries of a release have the same version stamp.
+// for machines. The embedded version cannot tell them apart, because it is the same in
+// all binaries of a release.
 func isOtherBinary(mainPackage string) bool {
 	dir, ok := strings.CutPrefix(mainPackage, "github.com/beckon-fleet/beckon/")
 	return ok && (strings.HasPrefix(dir, "server/") || dir == "agent/cmd/beckon-kube-agent")
@@ -35,8 +36,9 @@ var goArch = map[elfTarget]string{
 	{elf.EM_S390, elf.ELFCLASS64, elf.ELFDATA2MSB}:    "s390x",
 }
 
-// inspect returns the architecture of an agent binary and its stamped version, which
-// is empty if it has none. It returns [api.Invalid] if the file cannot be an agent.
+// inspect returns the architecture of an agent binary and the version embedded in it at
+// build time, which is empty if there is none. It returns [api.Invalid] if the file
+// cannot be an agent.
 func inspect(r io.ReaderAt, size int64) (arch, stamped string, err error) {
 	head := make([]byte, min(size, 16))
 	if _, err := io.ReadFull(io.NewSectionReader(r, 0, size), head); err != nil {

@@ -20,9 +20,9 @@ var scriptTemplate string
 // with --url, so that $2 is the server's URL. curl cannot verify the server before
 // the node has joined; the script's digest takes the place of that check.
 //
-// The loop applies appended --proxy and --no-proxy flags to curl's environment. A proxy
-// that the environment already names takes precedence over --proxy URL, because it can
-// include credentials.
+// The user may append --proxy and --no-proxy flags to the command. The for loop turns
+// them into environment variables for curl. An existing HTTPS_PROXY variable takes
+// precedence over --proxy URL, because the variable can include credentials.
 const bootstrap = `sh -c 'd=%s; f=$(mktemp) && (set -a; for a; do ` +
 	`case $p in --*proxy) a=$p=$a;; esac; p=$a; case $a in ` +
 	`--proxy=none) HTTPS_PROXY= https_proxy=;; --proxy=*) HTTPS_PROXY=${HTTPS_PROXY:-${a#*=}};; ` +
@@ -85,7 +85,7 @@ func loadScripts(tx *store.Tx) ([]script, error) {
 // scripts remain, so that an old install command reports its expired token instead
 // of a failed download, and can be repeated on a machine that has already joined.
 func pruneScripts(tx *store.Tx) error {
-	sizes, err := referenced(tx)
+	sizes, err := referencedSizes(tx)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Downloads the Beckon agent, verifies it and runs "beckon-agent install" with this
-# script's arguments. The install command has verified this script by its SHA-256,
-# so the digests below can be trusted even though the connection cannot.
+# script's arguments. The one-line command that downloaded this script has verified
+# its SHA-256, so the digests below can be trusted even though the connection cannot.
 set -eu
 
 version='@VERSION@'

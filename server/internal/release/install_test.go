@@ -40,10 +40,10 @@ type machine struct {
 	bin    string // first in PATH
 	tmp    string // TMPDIR
 	setup  string // shell commands to run before the install command
-	// serveAgent handles the nth request for the agent, counting from 1, and reports
-	// whether it did.
+	// serveAgent may intercept the nth download of the agent binary, counting from 1.
+	// If it returns false, the binary is served normally.
 	serveAgent func(n int32, w http.ResponseWriter, r *http.Request) bool
-	requests   atomic.Int32 // for the agent
+	requests   atomic.Int32 // number of requests for the agent binary
 	tamper     string       // appended to the script in transit
 }
 
@@ -62,7 +62,7 @@ func newMachine(t *testing.T) *machine {
 		{Arch: "s390x", SHA256: digestOf(""), SizeBytes: 1},
 		{Arch: runtime.GOARCH, SHA256: digestOf(fakeAgent), SizeBytes: int64(len(fakeAgent))},
 	}})
-	m.fake("sleep", "")
+	m.fakeCommand("sleep", "")
 	server := httptest.NewTLSServer(m)
 	t.Cleanup(server.Close)
 	m.url = server.URL
@@ -85,8 +85,8 @@ func (m *machine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// fake replaces a command with a shell script.
-func (m *machine) fake(name, body string) {
+// fakeCommand replaces a command with a shell script.
+func (m *machine) fakeCommand(name, body string) {
 	if err := os.WriteFile(filepath.Join(m.bin, name), []byte("#!/bin/sh\n"+body+"\n"), 0o700); err != nil {
 		m.t.Fatal(err)
 	}
@@ -95,8 +95,8 @@ func (m *machine) fake(name, body string) {
 // fakeSudo makes the user unprivileged, and adds a sudo that logs its arguments and
 // resets the environment. An agent that runs through it exits with 7.
 func (m *machine) fakeSudo() {
-	m.fake("id", "echo ${FAKE_UID:-1000}")
-	m.fake("sudo", `echo "sudo log: $*"; exec env -i PATH="$PATH" TMPDIR="$TMPDIR" FAKE_UID=0 AGENT_EXIT=7 "$@"`)
+	m.fakeCommand("id", "echo ${FAKE_UID:-1000}")
+	m.fakeCommand("sudo", `echo "sudo log: $*"; exec env -i PATH="$PATH" TMPDIR="$TMPDIR" FAKE_UID=0 AGENT_EXIT=7 "$@"`)
 }
 
 // install runs the install command with extra flags and returns its output. It checks
@@ -122,7 +122,7 @@ func (m *machine) install(flags string, wantCode int, want string) string {
 
 func TestInstallCommand(t *testing.T) {
 	m := newMachine(t)
-	m.fake("sudo", "exit 99")
+	m.fakeCommand("sudo", "exit 99")
 	m.install("--proxy-ca 'a b'", 0, "agent ran: install --url "+m.url+" --token "+joinToken+" --proxy-ca a b\n")
 }
 
@@ -200,8 +200,8 @@ func TestInstallScript(t *testing.T) {
 			}
 		},
 		"sudo fails": func(m *machine) {
-			m.fake("id", "echo 1000")
-			m.fake("sudo", "echo wrong password; exit 1")
+			m.fakeCommand("id", "echo 1000")
+			m.fakeCommand("sudo", "echo wrong password; exit 1")
 			m.install("", 1, "wrong password")
 		},
 		"no systemd": func(m *machine) {
@@ -212,7 +212,7 @@ func TestInstallScript(t *testing.T) {
 			}
 		},
 		"missing architecture": func(m *machine) {
-			m.fake("uname", `[ $1 = -s ] && echo Linux || echo armv7l`)
+			m.fakeCommand("uname", `[ $1 = -s ] && echo Linux || echo armv7l`)
 			m.install("", 1, "release 1.2.3 has no agent for linux/arm, only for: linux/s390x linux/"+runtime.GOARCH)
 		},
 		"captive portal": func(m *machine) {

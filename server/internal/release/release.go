@@ -43,8 +43,8 @@ type Service struct {
 	bundled []string
 }
 
-// withLock runs fn under the lock that prevents the deletion of a blob whose row is
-// about to be inserted.
+// withLock runs fn while holding the exclusive lock on releases. The lock prevents a
+// blob from being deleted just before the row that refers to it is inserted.
 func (s *Service) withLock(ctx context.Context, fn func(context.Context) error) error {
 	return s.cfg.Store.WithLock(ctx, "releases", store.LockExclusive, fn)
 }
@@ -133,7 +133,8 @@ func (s *Service) defaultRelease(records []record) (record, bool) {
 	return records[0], true
 }
 
-// describe returns all releases, most recently added first, with every field set.
+// describe returns all releases, most recently added first. Unlike load, it also sets
+// their Nodes and Default fields.
 func (s *Service) describe(tx *store.Tx) ([]record, error) {
 	records, err := load(tx, "")
 	if err != nil {
@@ -205,14 +206,14 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteAgentReleaseRequest)
 
 func (s *Service) delete(ctx context.Context, version string) (r api.AgentRelease, err error) {
 	err = idempotency.Mutate(ctx, s.cfg.Store, &r, func(tx *store.Tx) error {
-		needed, err := s.needed(tx, version)
+		needed, err := s.lockAndCheckNeeded(tx, version)
 		if err != nil {
 			return err
 		}
 		if r, err = s.get(tx, version); err != nil {
 			return err
 		}
-		installed, err := s.isInstalled(tx, version)
+		installed, err := s.isBundledWithAnyServer(tx, version)
 		switch {
 		case err != nil:
 			return err
@@ -231,8 +232,8 @@ func (s *Service) delete(ctx context.Context, version string) (r api.AgentReleas
 	return r, err
 }
 
-// needed locks a release and reports whether a consumer needs it.
-func (s *Service) needed(tx *store.Tx, version string) (bool, error) {
+// lockAndCheckNeeded locks a release and reports whether a consumer needs it.
+func (s *Service) lockAndCheckNeeded(tx *store.Tx, version string) (bool, error) {
 	if _, err := Acquire(tx, version); err != nil {
 		return false, err
 	}

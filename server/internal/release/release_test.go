@@ -87,8 +87,9 @@ func download(t *testing.T, f *servertest.Fleet, sha256 string) string {
 	return string(data)
 }
 
-// startWith restarts the server with the given version and bundled files.
-func startWith(t *testing.T, f *servertest.Fleet, version string, files map[string][]byte) {
+// restartWithVersion restarts the server with the given version and bundled
+// agent binaries (contents by file name).
+func restartWithVersion(t *testing.T, f *servertest.Fleet, version string, files map[string][]byte) {
 	t.Helper()
 	dir := t.TempDir()
 	for name, data := range files {
@@ -104,7 +105,8 @@ func bundle(version string) map[string][]byte {
 	return map[string][]byte{"beckon-agent": releasetest.Binary(version, "amd64")}
 }
 
-// createToken returns the digest of the script in a new token's install command.
+// createToken creates a join token and returns the SHA-256 digest of the install
+// script that the token's install command downloads.
 func createToken(t *testing.T, f *servertest.Fleet, ttl time.Duration) string {
 	t.Helper()
 	token, err := f.Enroll.CreateToken(t.Context(), api.CreateJoinTokenRequest{ExpiresInS: int(ttl.Seconds())})
@@ -158,7 +160,7 @@ func TestAdd(t *testing.T) {
 		must(t, err)
 		f.AddRelease(t, "0.9.0")
 		wantReleases(t, f, "0.9.0 amd64 default", "1.0.0 amd64 arm64")
-		startWith(t, f, "1.0.0", nil)
+		restartWithVersion(t, f, "1.0.0", nil)
 		wantReleases(t, f, "0.9.0 amd64", "1.0.0 amd64 arm64 default")
 		if got := f.EventKinds(t, "1.0.0"); !slices.Equal(got, []string{"release_binary_added", "release_binary_added"}) {
 			t.Errorf("events = %q, want one for each binary", got)
@@ -166,7 +168,7 @@ func TestAdd(t *testing.T) {
 	})
 }
 
-// versionConsumer is a consumer that needs one version.
+// versionConsumer is a [release.Consumer] that prevents the deletion of one version.
 type versionConsumer string
 
 func (n versionConsumer) NeedsRelease(_ *store.Tx, version string) (bool, error) {
@@ -175,7 +177,7 @@ func (n versionConsumer) NeedsRelease(_ *store.Tx, version string) (bool, error)
 
 func TestDelete(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
-		startWith(t, f, "1.0.0", bundle("1.0.0"))
+		restartWithVersion(t, f, "1.0.0", bundle("1.0.0"))
 		f.AddRelease(t, "1.1.0", "amd64", "arm64")
 		remove := func(s *release.Service, version string) error {
 			_, err := s.Delete(t.Context(), api.DeleteAgentReleaseRequest{Version: version})
@@ -195,7 +197,7 @@ func TestBundledImport(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		first := releasetest.Binary("1.0.0", "amd64")
 		rebuilt := append(slices.Clip(first), 0)
-		startWith(t, f, "1.0.0", map[string][]byte{
+		restartWithVersion(t, f, "1.0.0", map[string][]byte{
 			"beckon-agent":                first,
 			"beckon-agent-linux-amd64":    rebuilt, // the first file for a platform wins
 			"beckon-agent-linux-arm":      []byte("corrupt"),
@@ -206,18 +208,18 @@ func TestBundledImport(t *testing.T) {
 		wantBlobs(t, f, 2)
 		download(t, f, digest(first))
 
-		startWith(t, f, "1.0.0", map[string][]byte{"beckon-agent": rebuilt})
+		restartWithVersion(t, f, "1.0.0", map[string][]byte{"beckon-agent": rebuilt})
 		must(t, f.Releases.Sweep(t.Context()))
 		wantBlobs(t, f, 2)
 		download(t, f, digest(rebuilt))
 
 		// Starting repairs a bundled binary, but never replaces an uploaded one.
 		must(t, os.WriteFile(blobPath(f, digest(rebuilt)), make([]byte, len(rebuilt)), 0o600))
-		startWith(t, f, "1.0.0", map[string][]byte{"beckon-agent": rebuilt})
+		restartWithVersion(t, f, "1.0.0", map[string][]byte{"beckon-agent": rebuilt})
 		download(t, f, digest(rebuilt))
 		_, err := f.Releases.Add(t.Context(), bytes.NewReader(rebuilt), api.AddAgentBinaryRequest{})
 		must(t, err)
-		startWith(t, f, "1.0.0", bundle("1.0.0"))
+		restartWithVersion(t, f, "1.0.0", bundle("1.0.0"))
 		wantReleases(t, f, "1.0.0 amd64 arm64 default")
 		download(t, f, digest(rebuilt))
 	})
@@ -227,18 +229,18 @@ func TestServerUpgradePrunesBundledReleases(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		sweep := func() { must(t, f.Releases.Sweep(t.Context())) }
 		f.AddRelease(t, "0.1.0")
-		startWith(t, f, "0.9.0", bundle("0.9.0"))
+		restartWithVersion(t, f, "0.9.0", bundle("0.9.0"))
 		f.Exec(t, `INSERT INTO nodes (id, name, status, labels, created_at, agent_version)
 			VALUES ('node_1', 'web', 'active', '{}', 1, '0.9.0')`)
-		startWith(t, f, "1.0.0", bundle("1.0.0"))
+		restartWithVersion(t, f, "1.0.0", bundle("1.0.0"))
 		script, binary := createToken(t, f, 2*time.Hour), digest(releasetest.Binary("1.0.0", "amd64"))
-		createToken(t, f, time.Minute) // must not shorten the script's life
+		createToken(t, f, time.Minute) // must not shorten how long the script is retained
 
-		startWith(t, f, "1.1.0", nil) // nothing supersedes the old releases
+		restartWithVersion(t, f, "1.1.0", nil) // nothing supersedes the old releases
 		sweep()
 		wantReleases(t, f, "1.0.0 amd64 bundled default", "0.9.0 amd64 bundled", "0.1.0 amd64")
 
-		startWith(t, f, "1.1.0", bundle("1.1.0"))
+		restartWithVersion(t, f, "1.1.0", bundle("1.1.0"))
 		current := createToken(t, f, time.Minute)
 		f.Clock.Advance(time.Hour)
 		sweep()
@@ -264,7 +266,7 @@ func TestStartDropsMissingBinaries(t *testing.T) {
 		for _, r := range []api.AgentRelease{f.AddRelease(t, "1.0.0"), f.AddRelease(t, "1.1.0", "amd64", "arm64")} {
 			must(t, os.Remove(blobPath(f, r.Binaries[0].SHA256)))
 		}
-		startWith(t, f, "1.1.0", nil)
+		restartWithVersion(t, f, "1.1.0", nil)
 		wantReleases(t, f, "1.1.0 arm64 default")
 		if got := f.EventKinds(t, "1.0.0"); !slices.Contains(got, "release_binary_lost") {
 			t.Errorf("events = %q, want release_binary_lost", got)
@@ -276,8 +278,8 @@ func TestStartDropsMissingBinaries(t *testing.T) {
 
 func TestServersKeepEachOthersBundledReleases(t *testing.T) {
 	old, next := servertest.Pair(t)
-	startWith(t, old, "1.0.0", bundle("1.0.0"))
-	startWith(t, next, "1.1.0", bundle("1.1.0"))
+	restartWithVersion(t, old, "1.0.0", bundle("1.0.0"))
+	restartWithVersion(t, next, "1.1.0", bundle("1.1.0"))
 	old.Clock.Advance(time.Hour)
 	must(t, old.Releases.RenewBundled(t.Context()))
 	must(t, next.Releases.RenewBundled(t.Context()))

@@ -39,7 +39,7 @@ func (s *Service) Open(ctx context.Context, sha256 string) (File, error) {
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) error {
 		err := tx.QueryRow(`SELECT content FROM install_scripts WHERE sha256 = $1`, sha256).Scan(&script)
 		if errors.Is(err, sql.ErrNoRows) {
-			sizes, err = referenced(tx)
+			sizes, err = referencedSizes(tx)
 		}
 		return err
 	})
@@ -60,9 +60,9 @@ func (s *Service) Open(ctx context.Context, sha256 string) (File, error) {
 	return File{ReadSeekCloser: content, Size: size}, err
 }
 
-// referenced returns the size, by digest, of each binary that belongs to a release
-// or to an install script that has not expired.
-func referenced(tx *store.Tx) (map[string]int64, error) {
+// referencedSizes returns the size, by digest, of each binary that belongs to a
+// release or to an install script that has not expired.
+func referencedSizes(tx *store.Tx) (map[string]int64, error) {
 	records, err := load(tx, "")
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func referenced(tx *store.Tx) (map[string]int64, error) {
 }
 
 // discard deletes the content of those binaries that nothing refers to. If that
-// fails, Sweep tries again later. The caller must hold the lock.
+// fails, Sweep tries again later. The caller must be inside [Service.withLock].
 func (s *Service) discard(ctx context.Context, binaries ...api.AgentBinary) {
 	var digests []string
 	for _, b := range binaries {
@@ -102,14 +102,14 @@ func (s *Service) discard(ctx context.Context, binaries ...api.AgentBinary) {
 func (s *Service) deleteUnreferenced(ctx context.Context, digests []string) error {
 	var sizes map[string]int64
 	err := s.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
-		sizes, err = referenced(tx)
+		sizes, err = referencedSizes(tx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	for _, digest := range digests {
-		if ctx.Err() != nil { // the lock may be lost
+		if ctx.Err() != nil { // the lock on releases may have been lost
 			return ctx.Err()
 		}
 		if _, ok := sizes[digest]; !ok {
@@ -147,7 +147,7 @@ func (s *Service) sweep(ctx context.Context) error {
 }
 
 func (s *Service) pruneBundled(tx *store.Tx) error {
-	if len(s.bundled) == 0 { // nothing has superseded them
+	if len(s.bundled) == 0 { // this server has no bundled release to replace the older ones
 		return nil
 	}
 	records, err := s.describe(tx)
@@ -155,14 +155,14 @@ func (s *Service) pruneBundled(tx *store.Tx) error {
 		return err
 	}
 	for _, r := range records {
-		installed, err := s.isInstalled(tx, r.Version)
+		installed, err := s.isBundledWithAnyServer(tx, r.Version)
 		if err != nil {
 			return err
 		}
 		if !r.Bundled || r.Nodes > 0 || installed {
 			continue
 		}
-		needed, err := s.needed(tx, r.Version)
+		needed, err := s.lockAndCheckNeeded(tx, r.Version)
 		if err == nil && !needed {
 			err = deleteRecord(tx, r.Version, "it was bundled with another server version and no node uses it")
 		}
@@ -173,7 +173,7 @@ func (s *Service) pruneBundled(tx *store.Tx) error {
 	return nil
 }
 
-// Stored is a binary and the version of its release.
+// Stored is a stored agent binary, together with the version of its release.
 type Stored struct {
 	Version string
 	api.AgentBinary

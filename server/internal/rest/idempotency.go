@@ -100,8 +100,8 @@ func storableResponse(status int, res any) (*idempotency.Response, error) {
 	return &idempotency.Response{Status: status, Body: string(data)}, nil
 }
 
-// replay sends a stored response. If the original contained a secret, it issues
-// a new one.
+// replay sends a stored response. Secrets are not stored, so if the original response
+// contained one, replay issues a new secret.
 func (b *binding[Req, Res]) replay(w http.ResponseWriter, r *http.Request, stored idempotency.Response) {
 	var res Res
 	err := json.Unmarshal([]byte(stored.Body), &res)

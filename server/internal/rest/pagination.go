@@ -33,11 +33,11 @@ func BindList[Req, Item any](
 	Bind(r, e, handler, append(options, paginate)...)
 }
 
-// WithResumeKey makes a list accept, in place of a cursor, any sort key for
-// which valid returns true. Append-only logs need this: the last page has no
+// WithSortKeyAsCursor makes a list accept, in place of a cursor, any sort key
+// for which valid returns true. Append-only logs need this: the last page has no
 // cursor, so a client resumes from the ID of the last item that it read.
-func WithResumeKey[Req, Res any](valid func(key string) bool) Option[Req, Res] {
-	return func(b *binding[Req, Res]) { b.isResumeKey = valid }
+func WithSortKeyAsCursor[Req, Res any](valid func(key string) bool) Option[Req, Res] {
+	return func(b *binding[Req, Res]) { b.isValidSortKey = valid }
 }
 
 // resolvePageParams validates the pagination parameters in query and replaces
@@ -49,7 +49,7 @@ func (b *binding[Req, Res]) resolvePageParams(query url.Values) error {
 		}
 	}
 	after := query.Get("after")
-	if after == "" || b.isResumeKey != nil && b.isResumeKey(after) {
+	if after == "" || b.isValidSortKey != nil && b.isValidSortKey(after) {
 		return nil
 	}
 	key, ok := decodeCursor(b.endpoint.Path, after)

@@ -34,14 +34,15 @@ type Router struct {
 	admit       Admitter // nil if requests are not limited
 }
 
-// Admitter waits until a request may run. It returns the request's context with a
-// slot of an [admission.Limiter], or an error if the request is shed.
+// Admitter waits until a request may run. It returns a request context that holds one
+// of the concurrency slots of an [admission.Limiter], or an error if the request is
+// rejected because the server is overloaded.
 type Admitter func(*http.Request) (context.Context, error)
 
 // WithAdmission returns a router whose JSON endpoints run only after admit returns
-// successfully. A request holds its slot from the end of its body to the start of
-// its response, so a slow client does not occupy one. [BindRaw] endpoints are
-// exempt.
+// successfully. A request takes its slot after its body has been read and releases it
+// before the response is written, so a slow client does not occupy a slot. [BindRaw]
+// endpoints are exempt.
 func (r *Router) WithAdmission(admit Admitter) *Router {
 	next := *r
 	next.admit = admit
@@ -127,7 +128,7 @@ type Option[Req, Res any] func(*binding[Req, Res])
 
 // WithContentType sends requests that accept contentType to handler, which must
 // either write the response or return an error without writing anything. It must
-// not hold the request's slot while it writes; see [admission.Pause].
+// not hold the admission slot while it writes; see [admission.Pause].
 func WithContentType[Req, Res any](
 	contentType string, handler func(http.ResponseWriter, *http.Request, Req) error,
 ) Option[Req, Res] {
@@ -138,7 +139,7 @@ func WithContentType[Req, Res any](
 
 // WithReplay is for endpoints whose response contains a secret, which is never
 // stored. When an idempotent request is replayed, reissue builds a complete
-// response from the stored one.
+// response from the stored first response, which lacks the secret.
 func WithReplay[Req, Res any](reissue func(ctx context.Context, first Res) (Res, error)) Option[Req, Res] {
 	return func(b *binding[Req, Res]) { b.reissue = reissue }
 }
@@ -152,7 +153,7 @@ type binding[Req, Res any] struct {
 	queryParams         []string
 	hasParams           bool
 	paginated           bool
-	isResumeKey         func(string) bool // see WithResumeKey; may be nil
+	isValidSortKey      func(string) bool // see WithSortKeyAsCursor; may be nil
 	contentTypeHandlers []contentTypeHandler[Req]
 	reissue             func(context.Context, Res) (Res, error)
 }
@@ -199,7 +200,7 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 }
 
 // readAndAdmit reads the decompressed body, if the endpoint has one, and then
-// waits for a slot.
+// waits for an admission slot.
 func (b *binding[Req, Res]) readAndAdmit(
 	w http.ResponseWriter, r *http.Request,
 ) (ctx context.Context, body []byte, err error) {

@@ -63,7 +63,7 @@ var (
 	refuse = api.Endpoint[struct{}, struct{}]{Method: "POST", Path: "/refuse"}
 )
 
-func start(t *testing.T, bind func(*Router)) *client.Client {
+func startTestServer(t *testing.T, bind func(*Router)) *client.Client {
 	r := NewRouter(true, protocolHeader)
 	bind(r)
 	s := httptest.NewServer(r)
@@ -73,7 +73,7 @@ func start(t *testing.T, bind func(*Router)) *client.Client {
 
 func TestParametersRoundTrip(t *testing.T) {
 	var got listRequest
-	c := start(t, func(r *Router) {
+	c := startTestServer(t, func(r *Router) {
 		Bind(r, list, func(_ context.Context, req listRequest) (api.Page[listRequest], error) {
 			got = req
 			return api.Page[listRequest]{Next: "next-page"}, nil
@@ -89,7 +89,7 @@ func TestParametersRoundTrip(t *testing.T) {
 }
 
 func TestStatusHeadersAndETag(t *testing.T) {
-	c := start(t, func(r *Router) {
+	c := startTestServer(t, func(r *Router) {
 		Bind(r, get, func(context.Context, documentRequest) (document, error) { return document{7}, nil })
 		Bind(r, remove, func(context.Context, struct{}) (struct{}, error) { return struct{}{}, nil })
 		Bind(r, send, func(_ context.Context, req sendRequest) (sendResponse, error) {
@@ -118,7 +118,7 @@ func TestStatusHeadersAndETag(t *testing.T) {
 }
 
 func TestErrorsHaveCodes(t *testing.T) {
-	c := start(t, func(r *Router) {
+	c := startTestServer(t, func(r *Router) {
 		Bind(r, send, func(context.Context, sendRequest) (sendResponse, error) { return sendResponse{}, nil })
 		Bind(r, list, func(context.Context, listRequest) (res api.Page[listRequest], err error) { return res, nil })
 		Bind(r, refuse, func(context.Context, struct{}) (struct{}, error) {
@@ -153,7 +153,7 @@ func TestErrorsHaveCodes(t *testing.T) {
 	}
 }
 
-func TestUnsupportedParameterPanicsAtStart(t *testing.T) {
+func TestBindPanicsOnUnsupportedParameterType(t *testing.T) {
 	type request struct {
 		Ratio float64 `query:"ratio"`
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// ForNodes converts the revision's spec, complete or redacted, to the form that
-// nodes receive. See [api.AppSpec.ForNodes].
+// ForNodes converts spec, which is the revision's complete or redacted spec, to the
+// form that nodes receive: the revision's built or mirrored images replace the build
+// settings. See [api.AppSpec.ForNodes].
 func (r Revision) ForNodes(spec api.AppSpec) api.AppSpec {
 	if !hasServerSettings(spec) {
 		return spec

@@ -30,7 +30,7 @@ func (s *Store) SealRecovery(tx *store.Tx, deploymentID string, r Recovery) ([]b
 }
 
 // OpenRecovery reverses [Store.SealRecovery]. It returns [vault.ErrDecrypt]
-// unless this fleet created data for the same deployment.
+// unless data was sealed with this fleet's key and for the same deploymentID.
 func (s *Store) OpenRecovery(tx *store.Tx, deploymentID string, data []byte) (r Recovery, err error) {
 	plaintext, err := s.vault.Decrypt(tx, recoveryPurpose(deploymentID), data)
 	if err == nil {

@@ -31,11 +31,12 @@ type Revision struct {
 	// Images holds the built, mirrored or pushed image of each service that has one,
 	// as beckon.internal/REPOSITORY@DIGEST.
 	Images    map[string]string   `json:"images,omitempty"`
-	Platforms map[string][]string `json:"platforms,omitempty"` // of Images, by service
+	Platforms map[string][]string `json:"platforms,omitempty"` // platforms of each image in Images, by service
 	BuildID   string              `json:"build_id,omitempty"`  // the build that produced Images
-	Commits   []api.GitCommit     `json:"commits,omitempty"`   // that the build fetched
-	// BuiltOn is the ID of the only node that may run Images, because it built some of
-	// them without being enabled as a builder. It is empty if any node may.
+	Commits   []api.GitCommit     `json:"commits,omitempty"`   // git commits that the build fetched
+	// BuiltOn is the ID of a node that built some of Images without being enabled as a
+	// builder, and is therefore the only node that may run them. It is empty if any
+	// node may run them.
 	BuiltOn string `json:"built_on,omitempty"`
 
 	FileConflicts   api.ConflictPolicy `json:"-"`
@@ -45,9 +46,9 @@ type Revision struct {
 	Partial         bool               `json:"-"` // whether its rollout to several nodes has not completed
 
 	// These fields are derived from the spec by [Store.Create].
-	Redacted   api.AppSpec `json:"-"` // as authored; see [Revision.ForNodes]
-	SHA256     string      `json:"-"` // of the content that nodes receive
-	HostAccess bool        `json:"-"`
+	Redacted   api.AppSpec `json:"-"` // redacted spec, before conversion by [Revision.ForNodes]
+	SHA256     string      `json:"-"` // hex SHA-256 of the content that nodes receive
+	HostAccess bool        `json:"-"` // whether the spec needs host access; see [api.AppSpec.HostAccess]
 }
 
 // Completed reports whether the revision succeeded and its rollout ran to the end.

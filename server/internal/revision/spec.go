@@ -63,9 +63,10 @@ func (s *Store) Spec(tx *store.Tx, owner string) (api.AppSpec, error) {
 	return spec, err
 }
 
-// authoredOwner returns the owner of a revision's authored spec, which is stored only
-// if it differs from what nodes receive. Nodes may download just the uploads that the
-// revision itself owns, so they cannot read build contexts.
+// authoredOwner returns the owner ID under which a revision's original spec, as the
+// operator wrote it, is stored. That spec is stored only if it differs from the spec that
+// nodes receive. Nodes may download only the uploads recorded under the revision's own
+// ID, so the separate owner ID prevents them from reading build contexts.
 func authoredOwner(revisionID string) string { return revisionID + "/authored" }
 
 // DeleteSpec deletes a stored spec, if there is one, and releases its uploads.

@@ -78,8 +78,8 @@ var nodeSpecificDetails = regexp.MustCompile(strings.Join([]string{
 }, "|"))
 
 // GroupFailures groups nodes by the first line of their message, ignoring node
-// names and details such as IDs and timestamps. Each group shows the line of its
-// first node.
+// names and details such as IDs and timestamps. Each group's Cause is the unmodified
+// line from the first node in the group.
 func GroupFailures(failed []api.RolloutNode) (groups []api.FailureGroup) {
 	index := map[string]int{}
 	for _, n := range failed {
@@ -114,8 +114,8 @@ func queryNodes(tx *store.Tx, clause string, args ...any) ([]api.RolloutNode, er
 	})
 }
 
-// Nodes returns the rows for a page of a rollout's nodes, ordered by ID. An empty
-// state matches all.
+// Nodes returns the rows for a page of a rollout's nodes, ordered by ID. If state is
+// not empty, it returns only the nodes in that state.
 func (r Rollout) Nodes(tx *store.Tx, state api.RolloutNodeState, req api.PageRequest) ([]api.RolloutNode, error) {
 	var filter store.Filter
 	filter.Add("m.rollout_id = ?", r.ID)

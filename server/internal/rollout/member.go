@@ -36,7 +36,7 @@ func (r Rollout) Add(tx *store.Tx, state api.RolloutNodeState, priority int, nod
 	return nil
 }
 
-// Members returns the nodes of a rollout by ID.
+// Members returns the members of a rollout, keyed by node ID.
 func (r Rollout) Members(tx *store.Tx) (map[string]Member, error) {
 	rows, err := tx.Query(`
 		SELECT node_id, state, task_id, message FROM rollout_nodes WHERE rollout_id = $1`, r.ID)
@@ -107,9 +107,10 @@ func Withdraw(tx *store.Tx, nodeID, taskID string, state api.RolloutNodeState) e
 // maxMessageBytes limits the bytes of an error message that are stored for each node.
 const maxMessageBytes = 1000
 
-// Record stores the outcome of a task, which succeeded if failure is empty. Until
-// the rollout ends, a success can still turn into a failure. Record ignores tasks
-// that belong to no rollout, and its cost does not depend on the number of nodes.
+// Record stores the outcome of a node's update (see [Member.TaskID]), which succeeded
+// if failure is empty. Until the rollout ends, a success can still turn into a
+// failure. Record ignores tasks that belong to no rollout, and its cost does not
+// depend on the number of nodes.
 func Record(tx *store.Tx, nodeID, taskID, failure string) error {
 	state := api.RolloutNodeSucceeded
 	if failure != "" {
@@ -153,7 +154,8 @@ func finishIfAllInState(tx *store.Tx, id string, state api.RolloutNodeState) err
 	return r.SetState(tx, api.RolloutFailed, everyNodeFailed)
 }
 
-// PurgeNode deletes one batch of a node's rows and reports whether there were any.
+// PurgeNode deletes up to 500 of a node's rollout_nodes rows and reports whether there
+// were any.
 func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
 	tx.InvalidateCache()
 	return tx.ExecAffected(`

@@ -10,7 +10,7 @@ import (
 type progress struct {
 	// Whether any node is in each state.
 	pending, updating, succeeded, failed, offline bool
-	// Failed nodes, except for those that an operator skipped.
+	// Number of failed nodes, not counting those that an operator skipped.
 	failures int
 	// Set only if no node is updating.
 	health
@@ -33,7 +33,7 @@ func (h health) tooManyWentOffline() bool {
 type decision struct {
 	state    api.RolloutState
 	message  string
-	failed   bool // roll back if the policy requires it; otherwise enter state
+	failed   bool // roll back if the policy requires it, instead of changing to the state above
 	newBatch int  // size of the batch to begin, if any
 	start    bool // start pending nodes
 }
@@ -43,8 +43,9 @@ const everyNodeFailed = "the update failed on every node"
 // decide plans the next step of a running rollout.
 func decide(r Rollout, p progress) decision {
 	canary := *r.Policy.Canary > 0 && !r.CanaryPassed
-	// Once the rollout completes, offline nodes are updated when they reconnect. If
-	// there are any, the last batch must therefore pass its health check too.
+	// Once the rollout completes, offline nodes are updated when they reconnect. So
+	// if any node is offline, even the last batch must pass its health check before
+	// the rollout completes.
 	verified := p.unconfirmed == 0 && (p.healthy > 0 || r.CanaryPassed)
 	running := func(format string, args ...any) decision {
 		return decision{state: api.RolloutRunning, message: fmt.Sprintf(format, args...)}

@@ -19,7 +19,10 @@ func TestDecide(t *testing.T) {
 		name     string
 		rollout  Rollout
 		progress progress
-		want     string
+		// want is the next state, then "start N" if nodes are started (N is the size of
+		// the new batch, or 0 to continue the current one), then "on_failure" if the
+		// failure policy applies.
+		want string
 	}{
 		{"canary first", Rollout{}, progress{pending: true}, "running start 1"},
 		{"no canary", canary(0), progress{pending: true}, "running start 10"},

@@ -26,7 +26,7 @@ const Topic = "rollouts"
 type Rollout struct {
 	ID         string
 	Kind       api.RolloutKind
-	SubjectID  string            // app ID; an agent rollout is its own subject
+	SubjectID  string            // app ID, or the rollout's own ID for an agent upgrade
 	Subject    string            // app name
 	Seq        int64             // order among the subject's rollouts, starting at 1
 	VersionID  string            // revision ID or agent version

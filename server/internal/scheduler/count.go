@@ -64,7 +64,7 @@ func hasWritableMount(spec api.AppSpec) bool {
 
 // selectCount selects up to app.Placement.Count of the candidates.
 func selectCount(app App, candidates []candidate) {
-	p, stateful, pinned := app.Placement, hasWritableMount(app.Spec), pinnedReason(app.Spec)
+	p, stateful, reasonIfPinned := app.Placement, hasWritableMount(app.Spec), pinnedReason(app.Spec)
 	var byRank [rankExcluded + 1][]candidate
 	for _, c := range candidates {
 		r := c.rank(stateful)
@@ -80,7 +80,7 @@ func selectCount(app App, candidates []candidate) {
 		for _, c := range byRank[r] {
 			switch {
 			case remaining > 0:
-				c.chooseWithRank(r, pinned)
+				c.chooseWithRank(r, reasonIfPinned)
 				selectedByValue[c.Labels[p.Spread]]++
 				remaining--
 			case r == rankDraining:
@@ -109,16 +109,16 @@ func pinnedReason(spec api.AppSpec) string {
 	return "has the app's data, which does not move" + remedy
 }
 
-func (c candidate) chooseWithRank(r rank, pinned string) {
+func (c candidate) chooseWithRank(r rank, reasonIfPinned string) {
 	switch {
 	case r == rankPinned && c.draining():
-		c.blockDrain(pinned)
+		c.blockDrain(reasonIfPinned)
 	case c.HasApp && c.draining():
 		c.blockDrain("no other node can take the app; add one, or lower the count")
 	case r == rankHasVolumes && c.Online && c.ineligibleReason == "":
 		c.choose("has the app's volumes")
 	case r == rankPinned || r == rankHasVolumes:
-		c.choose(pinned)
+		c.choose(reasonIfPinned)
 	case r == rankLost:
 		c.choose("no other node can take the app")
 	case c.HasApp:

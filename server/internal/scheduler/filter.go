@@ -80,9 +80,9 @@ func (f *filter) checkPlatform(n *Node) string {
 	return ""
 }
 
-// checkImages checks that n may run the images (see App.BuiltOn). If an image's
-// platforms are known, they must include the service's platform or, if the service
-// sets none, the node's architecture.
+// checkImages checks that n can run the app's images. If App.BuiltOn is set, n must be
+// that node. If an image's platforms are known, they must include the service's
+// platform or, if the service sets none, the node's architecture.
 func (f *filter) checkImages(n *Node) string {
 	if f.BuiltOn != "" && f.BuiltOn != n.ID {
 		return "the revision was built on another node that was not enabled as a builder; deploy again to rebuild it"

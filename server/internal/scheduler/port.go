@@ -27,6 +27,7 @@ func FixedPorts(spec api.AppSpec) (ports []api.Port) {
 	return ports
 }
 
+// checkPorts returns why n cannot publish the app's fixed ports, or "" if it can.
 func (f *filter) checkPorts(n *Node) string {
 	for _, want := range f.ports {
 		conflicts := func(used api.Port) bool {

@@ -22,7 +22,9 @@ type App struct {
 	Requirements       api.Requirements
 	Features           []string // must appear in the node's current health report
 	NeedsEncryptionKey bool
-	DatabaseNode       string // ID of the only node that can run the app, because it has its databases
+	// DatabaseNode is the ID of the node that hosts the app's databases, if any. No
+	// other node can run the app.
+	DatabaseNode string
 
 	// ImagePlatforms lists the platforms of each service's image, if they are known.
 	ImagePlatforms map[string][]string
@@ -47,7 +49,7 @@ type Node struct {
 	Health           *api.Health // nil once it has expired
 	Online           bool
 	LastSeen         time.Time     // time of the last heartbeat
-	OfflineFor       time.Duration // server uptime since LastSeen; zero while online
+	OfflineFor       time.Duration // time since LastSeen or a later server outage; 0 if online
 
 	HasApp     bool // the app is deployed or being deployed here
 	HasVolumes bool // the node has volumes with the app's data
@@ -182,8 +184,9 @@ func (c candidate) blockDrain(reason string) {
 }
 
 // Reservation returns the CPU cores and bytes of memory that an app reserves on each
-// of its nodes. A replica reserves its CPU limit and its memory reservation or, if it
-// has none, its memory limit. Jobs reserve nothing, because they run only briefly.
+// of its nodes. Each replica reserves its CPU limit and its memory reservation. A
+// replica without a memory reservation reserves its memory limit instead. Jobs reserve
+// nothing, because they run only briefly.
 func Reservation(spec api.AppSpec) (cpuCores float64, memBytes int64) {
 	const maxReplicaBytes = 1 << 46 // keeps the sum from overflowing
 	for _, name := range spec.ServiceNames() {

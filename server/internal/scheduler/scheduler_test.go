@@ -58,8 +58,9 @@ func newApp(p api.Placement, mounts ...api.Mount) App {
 	}
 }
 
-// selected lists the selected nodes, sorted by name.
-func selected(decisions []Decision) string {
+// formatSelected returns the sorted names of the selected nodes, separated by spaces.
+// A name has the suffix ":blocked" or ":ineligible" if that applies to the node.
+func formatSelected(decisions []Decision) string {
 	var names []string
 	for _, d := range decisions {
 		switch {
@@ -86,7 +87,7 @@ func TestSchedule(t *testing.T) {
 	readOnly := newApp(one.Placement, api.Mount{Type: api.MountFile, ReadOnly: true}, api.Mount{Type: api.MountTmpfs})
 	for _, tc := range []struct {
 		app                 App
-		nodes, want, reason string // reason is that of the first node
+		nodes, want, reason string // reason is part of the reason given for the first node
 	}{
 		{App{}, "a", "", "no placement"},
 		{named, "b app, a lost full arm", "a", "placed on node a"},
@@ -134,7 +135,7 @@ func TestSchedule(t *testing.T) {
 	} {
 		nodes := parseNodes(tc.nodes)
 		decisions := Schedule(tc.app, nodes)
-		if got := selected(decisions); got != tc.want || !strings.Contains(decisions[0].Reason, tc.reason) {
+		if got := formatSelected(decisions); got != tc.want || !strings.Contains(decisions[0].Reason, tc.reason) {
 			t.Errorf("Schedule(%+v, %q) = %q (%s), want %q (%s)",
 				tc.app.Placement, tc.nodes, got, decisions[0].Reason, tc.want, tc.reason)
 		}
@@ -180,7 +181,7 @@ func TestEligibility(t *testing.T) {
 	}
 }
 
-func TestUnschedulableIsBounded(t *testing.T) {
+func TestUnschedulableErrorIsShortForLargeFleets(t *testing.T) {
 	nodes := randomNodes(rand.New(rand.NewPCG(1, 1)), 1000)
 	for i := range nodes {
 		nodes[i].Health = &api.Health{State: &api.StateHealth{Message: fmt.Sprintf("%-4000d", max(i, 99))}}
@@ -216,11 +217,11 @@ func TestDecisionsAreStable(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		app := newApp(api.Placement{Count: 1 + r.IntN(6), Spread: "zone"})
 		nodes := randomNodes(r, 8, strings.Fields("app volumes offline lost draining degraded half-full east west")...)
-		want := selected(Schedule(app, nodes))
+		want := formatSelected(Schedule(app, nodes))
 		for range 20 {
 			r.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 			decisions := Schedule(app, nodes)
-			if got := selected(decisions); got != want || len(strings.Fields(got)) > app.Placement.Count {
+			if got := formatSelected(decisions); got != want || len(strings.Fields(got)) > app.Placement.Count {
 				t.Fatalf("seed %d: selected %q, want %q and at most %d", seed, got, want, app.Placement.Count)
 			}
 			d, n := decisions[0], &nodes[0]

@@ -38,7 +38,8 @@ func Unschedulable(app App, decisions []Decision) error {
 		"there are no active machines; join and approve one first (Kubernetes clusters do not run apps)")
 }
 
-// Summarize formats node names by reason as text of bounded length.
+// Summarize groups decisions by reason and formats each group as "NODES: REASON",
+// largest group first. It lists at most five reasons, and five nodes for each.
 func Summarize(decisions []Decision) string {
 	names := map[string][]string{} // by reason
 	for _, d := range decisions {

@@ -14,7 +14,7 @@ import (
 // maxDeliveries limits the recorded deliveries per set and node.
 const maxDeliveries = 100
 
-// CheckSets checks that the caller can give the named sets to an app. Call it
+// CheckSets checks that the caller may add the named secret sets to an app. Call it
 // before storing the app's new spec.
 //
 // It returns [api.SecretMissing] if a set does not exist, [api.SecretNotAllowed]
@@ -58,8 +58,8 @@ func (s *Service) checkAppLimitedToken(tx *store.Tx, app string, item set) error
 		item.name, app)
 }
 
-// findForApp returns the given versions of sets, sorted by name, if app may use
-// them.
+// findForApp returns the requested secret sets, sorted by name, or an error if app may
+// not use them. versions maps each set's name to a version, or to 0 for the current one.
 func findForApp(tx *store.Tx, app string, versions map[string]int64) (sets []set, err error) {
 	for _, name := range slices.Sorted(maps.Keys(versions)) {
 		item, err := findVersion(tx, name, versions[name])

@@ -35,7 +35,7 @@ func deployShop(t *testing.T, f *servertest.Fleet) api.Deployment {
 	return res.Items[0]
 }
 
-func deployment(t *testing.T, f *servertest.Fleet, id string) api.Deployment {
+func getDeployment(t *testing.T, f *servertest.Fleet, id string) api.Deployment {
 	t.Helper()
 	d, err := f.Apps.GetDeployment(t.Context(), api.DeploymentRequest{ID: id})
 	if err != nil {
@@ -44,8 +44,9 @@ func deployment(t *testing.T, f *servertest.Fleet, id string) api.Deployment {
 	return d
 }
 
-// ack acknowledges a command and returns the decrypted secrets in the response.
-func ack(t *testing.T, a *servertest.Agent, commandID string) (values []map[string]string) {
+// ackAndDecrypt acknowledges a command and returns the decrypted values of each
+// secret set in the response.
+func ackAndDecrypt(t *testing.T, a *servertest.Agent, commandID string) (values []map[string]string) {
 	t.Helper()
 	res, err := a.Commands.Ack(a.Context(t.Context()), api.AckRequest{ID: commandID, Capabilities: api.Capabilities()})
 	if err != nil || res.State != api.Acked {
@@ -66,34 +67,34 @@ func TestAppSecretsAreDeliveredWithAck(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
 		servertest.WantCode(t, "app with a missing set", putShop(t, f, "web", "db"), api.SecretMissing)
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "old"}})
-		set(t, f, api.SetSecretRequest{Secret: "mail", Values: map[string]string{"PASSWORD": "smtp"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "old"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "mail", Values: map[string]string{"PASSWORD": "smtp"}})
 		if err := putShop(t, f, "web", "mail", "db"); err != nil {
 			t.Fatal(err)
 		}
 		d := deployShop(t, f)
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "new"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "new"}})
 		fetched, err := json.Marshal(a.Fetch(t))
 		if err != nil || strings.Contains(string(fetched), "PASSWORD") || !strings.Contains(string(fetched), "mail") {
 			t.Errorf("command = %s, %v; want set names but no values", fetched, err)
 		}
 		checkAck := func(desc string, wantValue string, want map[string]int64) {
 			t.Helper()
-			got := ack(t, a, d.CommandID)
+			got := ackAndDecrypt(t, a, d.CommandID)
 			if len(got) != 2 || got[1]["PASSWORD"] != "smtp" || got[0]["PASSWORD"] != wantValue {
 				t.Errorf("%s: secrets = %v, want passwords smtp and %s", desc, got, wantValue)
 			}
-			if got := deployment(t, f, d.ID).Secrets; !maps.Equal(got, want) {
+			if got := getDeployment(t, f, d.ID).Secrets; !maps.Equal(got, want) {
 				t.Errorf("%s: deployment secret versions = %v, want %v", desc, got, want)
 			}
 		}
 		checkAck("first ack", "old", map[string]int64{"mail": 1, "db": 1})
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "newer"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"PASSWORD": "newer"}})
 		checkAck("repeated ack", "old", map[string]int64{"mail": 1, "db": 1})
 
 		stop := a.SendStop(t)
 		a.Fetch(t)
-		if got := ack(t, a, stop.ID); got != nil {
+		if got := ackAndDecrypt(t, a, stop.ID); got != nil {
 			t.Errorf("secrets for a stop command = %v, want none", got)
 		}
 	})
@@ -104,13 +105,13 @@ func TestAppSecretsAreDeliveredWithAck(t *testing.T) {
 func TestDeleteSetInUse(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		if err := putShop(t, f, "web", "db"); err != nil {
 			t.Fatal(err)
 		}
 		first, second := deployShop(t, f), deployShop(t, f)
 		a.Fetch(t)
-		ack(t, a, first.CommandID)
+		ackAndDecrypt(t, a, first.CommandID)
 		if err := putShop(t, f, "web"); err != nil {
 			t.Fatal(err)
 		}
@@ -132,12 +133,12 @@ func TestDeleteSetInUse(t *testing.T) {
 		if c.State != api.Canceled || c.Reason != "secret_missing" || !c.NeverRan {
 			t.Errorf("command = %+v, want canceled with reason secret_missing", c)
 		}
-		d := deployment(t, f, second.ID)
+		d := getDeployment(t, f, second.ID)
 		if d.State != api.DeploymentFailed || !strings.Contains(d.Message, "secret set") {
 			t.Errorf("deployment = %s (%s), want failed because of the secret set", d.State, d.Message)
 		}
 		servertest.WantCode(t, "repeated ack", a.Ack(t, first.CommandID), api.CommandLost)
-		if d := deployment(t, f, first.ID); d.State != api.DeploymentUnknown {
+		if d := getDeployment(t, f, first.ID); d.State != api.DeploymentUnknown {
 			t.Errorf("deployment = %s (%s), want unknown", d.State, d.Message)
 		}
 		_, err = f.Apps.Deploy(t.Context(), api.DeployAppRequest{App: "shop"})
@@ -148,7 +149,7 @@ func TestDeleteSetInUse(t *testing.T) {
 func TestDeployWithSecretsRequiresEncryptionKey(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	f.JoinWith(t, api.CreateJoinTokenRequest{Name: "keyless"}, api.JoinRequest{EncryptionKey: []byte{}})
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
+	setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 	if err := putShop(t, f, "keyless", "db"); err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,8 @@ func (s *Service) Fetch(ctx context.Context, req api.DocumentRequest) (e api.Env
 	return s.authority.Signer().Sign(seal.TagSecrets, caller.Node, seq, data), nil
 }
 
-// seal encrypts sets to the caller's key. consumer is used in error messages.
+// seal encrypts sets to the caller's key. consumer names the node or app that needs
+// the sets, for use in error messages.
 func (s *Service) seal(tx *store.Tx, caller auth.Caller, consumer string, sets []set, info seal.Info) ([]byte, error) {
 	recipient, err := node.EncryptionKey(tx, caller.Node, caller.Key)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-func set(t *testing.T, f *servertest.Fleet, req api.SetSecretRequest) api.SetSecretResponse {
+func setSecret(t *testing.T, f *servertest.Fleet, req api.SetSecretRequest) api.SetSecretResponse {
 	t.Helper()
 	res, err := f.Secrets.Set(t.Context(), req)
 	if err != nil {
@@ -18,8 +18,8 @@ func set(t *testing.T, f *servertest.Fleet, req api.SetSecretRequest) api.SetSec
 	return res
 }
 
-// fetch fetches, verifies and decrypts a node's secrets as the agent would.
-func fetch(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.SecretSet, cursor, seq int64) {
+// fetchSecrets fetches, verifies and decrypts a node's secrets as the agent would.
+func fetchSecrets(t *testing.T, a *servertest.Agent, after int64) (sets map[string]api.SecretSet, cursor, seq int64) {
 	t.Helper()
 	e, err := a.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{After: after})
 	if err != nil {
@@ -46,15 +46,15 @@ func decryptSecrets(t *testing.T, a *servertest.Agent, info seal.Info, sealed []
 	return all
 }
 
-// cursor returns the secrets cursor from a heartbeat response.
-func cursor(t *testing.T, a *servertest.Agent) int64 {
+// secretsCursor returns the secrets cursor from a heartbeat response.
+func secretsCursor(t *testing.T, a *servertest.Agent) int64 {
 	t.Helper()
 	return *a.Heartbeat(t, api.HeartbeatRequest{}).Cursors.Secrets
 }
 
-// renew renews the agent's certificate and returns a copy that uses the new
+// renewCertificate renews the agent's certificate and returns a copy that uses the new
 // key.
-func renew(t *testing.T, a *servertest.Agent) *servertest.Agent {
+func renewCertificate(t *testing.T, a *servertest.Agent) *servertest.Agent {
 	t.Helper()
 	next := *a
 	next.Key = servertest.Key(t)

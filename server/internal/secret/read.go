@@ -19,8 +19,9 @@ const (
 )
 
 // Rate limits that keep denied reads from flooding the event log. A denial
-// produces no event if, within eventCooldown, the node reported the same user and
-// set, or maxDeniedPairs different combinations of user and set.
+// produces no event if, within eventCooldown, the node already reported a denial for
+// the same user and secret set, or for maxDeniedPairs different pairs of user and
+// secret set.
 const (
 	eventCooldown  = time.Hour
 	maxDeniedPairs = 20

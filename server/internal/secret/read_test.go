@@ -17,7 +17,7 @@ import (
 func TestRecordReads(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, other := f.Join(t, "web"), f.Join(t, "other")
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		post := func(agent *servertest.Agent, reads ...api.SecretRead) {
 			t.Helper()
 			_, err := agent.Secrets.RecordReads(agent.Context(t.Context()), api.SecretReadsRequest{Reads: reads})
@@ -79,6 +79,7 @@ func TestRecordReads(t *testing.T) {
 		post(a, denial("e1.1.r1.5"))
 		wantEvents(2)
 
+		// Within an hour, at most 20 combinations of user and secret set produce an event.
 		f.Clock.Advance(time.Hour)
 		var flood []api.SecretRead
 		for i := range 100 {

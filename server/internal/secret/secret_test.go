@@ -15,8 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
-// Creating, updating or deleting a set affects and nudges only the nodes it
-// selects.
+// Creating, updating or deleting a secret set changes the secrets of only the nodes
+// that it selects, and notifies only those nodes.
 func TestSecretsReachTheirNodes(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		lab := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "lab", Labels: api.Labels{"site": "lab"}},
@@ -30,7 +30,7 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			before := map[*servertest.Agent]int64{}
 			nudges := map[*servertest.Agent]<-chan struct{}{}
 			for _, a := range all {
-				before[a] = cursor(t, a)
+				before[a] = secretsCursor(t, a)
 				sub := f.Hub.Subscribe(a.ID)
 				defer sub.Unsubscribe()
 				nudges[a] = sub.C()
@@ -38,19 +38,19 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			fn()
 			for _, a := range all {
 				nudged := len(nudges[a]) > 0
-				changed := cursor(t, a) != before[a]
+				changed := secretsCursor(t, a) != before[a]
 				if want := slices.Contains(notified, a); nudged != want || changed != want {
 					t.Errorf("%s: %s: nudged = %v, cursor changed = %v, want both %v",
 						desc, a.Name, nudged, changed, want)
 				}
-				if _, docCursor, _ := fetch(t, a, 0); docCursor != cursor(t, a) {
-					t.Errorf("%s: document cursor = %d, want %d", desc, docCursor, cursor(t, a))
+				if _, docCursor, _ := fetchSecrets(t, a, 0); docCursor != secretsCursor(t, a) {
+					t.Errorf("%s: document cursor = %d, want %d", desc, docCursor, secretsCursor(t, a))
 				}
 			}
 		}
 		wantValues := func(a *servertest.Agent, want map[string]string) {
 			t.Helper()
-			sets, _, _ := fetch(t, a, 0)
+			sets, _, _ := fetchSecrets(t, a, 0)
 			if item := sets["db"]; !maps.Equal(item.Values, want) || len(sets) > 1 {
 				t.Errorf("%s has %+v, want %v", a.Name, sets, want)
 			}
@@ -58,7 +58,7 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 
 		specialChars := "two\nlines, \"quotes\", <tags> & a ü\t" + strings.Repeat("x", api.MaxSecretValueBytes-40)
 		checkNotified("create", func() {
-			res := set(t, f, api.SetSecretRequest{
+			res := setSecret(t, f, api.SetSecretRequest{
 				Secret: "db", Values: map[string]string{"USER": "shop", "KEY": specialChars},
 				NodeSelector: &api.NodeSelector{Nodes: []string{"named"}, Labels: api.Labels{"site": "lab"}},
 			})
@@ -72,7 +72,7 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 		wantValues(other, nil)
 
 		checkNotified("update and unset", func() {
-			res := set(t, f, api.SetSecretRequest{
+			res := setSecret(t, f, api.SetSecretRequest{
 				Secret: "db",
 				Values: map[string]string{"USER": "root"},
 				Unset:  []string{"KEY"},
@@ -84,11 +84,11 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 			}
 		}, lab, named)
 		wantValues(lab, map[string]string{"USER": "root"})
-		if sets, _, _ := fetch(t, lab, 0); sets["db"].Version != 2 || sets["db"].AsUser != "postgres" {
+		if sets, _, _ := fetchSecrets(t, lab, 0); sets["db"].Version != 2 || sets["db"].AsUser != "postgres" {
 			t.Errorf("set = %+v, want version 2 for user postgres", sets["db"])
 		}
 		checkNotified("change selector", func() {
-			set(t, f, api.SetSecretRequest{
+			setSecret(t, f, api.SetSecretRequest{
 				Secret: "db", NodeSelector: &api.NodeSelector{Nodes: []string{other.ID, "named"}},
 			})
 		}, lab, named, other)
@@ -101,7 +101,7 @@ func TestSecretsReachTheirNodes(t *testing.T) {
 		}, named, other)
 		wantValues(named, nil)
 		checkNotified("create without selector", func() {
-			set(t, f, api.SetSecretRequest{Secret: "app", Values: map[string]string{"A": "1"}})
+			setSecret(t, f, api.SetSecretRequest{Secret: "app", Values: map[string]string{"A": "1"}})
 		})
 	})
 }
@@ -112,18 +112,18 @@ func TestSecretsAfterARestore(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
 	selector := &api.NodeSelector{Nodes: []string{"web"}}
-	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
+	setSecret(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
 	f.Clock.Advance(time.Second)
-	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
-	_, seen, seq := fetch(t, a, 0)
+	setSecret(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
+	_, seen, seq := fetchSecrets(t, a, 0)
 	f.Exec(t, `UPDATE nodes SET secrets_cursor = 0`) // simulate a restore
 	f.Clock.Advance(time.Second)
-	set(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
-	if now := cursor(t, a); now <= seen {
+	setSecret(t, f, api.SetSecretRequest{Secret: "db", NodeSelector: selector})
+	if now := secretsCursor(t, a); now <= seen {
 		t.Errorf("cursor = %d, want more than %d", now, seen)
 	}
 	f.Clock.Advance(-365 * 24 * time.Hour)
-	if _, _, next := fetch(t, a, seq); next <= seq {
+	if _, _, next := fetchSecrets(t, a, seq); next <= seq {
 		t.Errorf("seq = %d, want more than %d", next, seq)
 	}
 }
@@ -133,7 +133,7 @@ func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 		revoked := f.Join(t, "revoked")
 		keyless := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "keyless", Labels: api.Labels{"a": "b"}},
 			api.JoinRequest{EncryptionKey: []byte{}})
-		set(t, f, api.SetSecretRequest{
+		setSecret(t, f, api.SetSecretRequest{
 			Secret:       "db",
 			Values:       map[string]string{"A": "1"},
 			NodeSelector: &api.NodeSelector{Nodes: []string{"revoked"}, Labels: api.Labels{"a": "b"}},
@@ -141,11 +141,11 @@ func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 		if _, err := f.Enroll.Revoke(t.Context(), api.RevokeNodeRequest{Node: "revoked"}); err != nil {
 			t.Fatal(err)
 		}
-		if sets, _, _ := fetch(t, revoked, 0); len(sets) > 0 { // as if authenticated just before revocation
+		if sets, _, _ := fetchSecrets(t, revoked, 0); len(sets) > 0 { // as if authenticated just before revocation
 			t.Errorf("sets for a revoked node = %v, want none", sets)
 		}
 		next := f.Join(t, "revoked")
-		if sets, _, _ := fetch(t, next, 0); len(sets) > 0 {
+		if sets, _, _ := fetchSecrets(t, next, 0); len(sets) > 0 {
 			t.Errorf("sets for a new node with the same name = %v, want none", sets)
 		}
 		_, err := f.Secrets.Fetch(keyless.Context(t.Context()), api.DocumentRequest{})
@@ -164,17 +164,17 @@ func TestRevokedAndKeylessNodesGetNoSecrets(t *testing.T) {
 	})
 }
 
-// Secrets are sealed to the key that the request used. The agent may still have
-// its old key if the renewal response was lost.
-func TestSealedToTheKeyInUse(t *testing.T) {
+// Secrets are encrypted to the node key that authenticated the request, because the
+// agent still has its old key if the response to a certificate renewal was lost.
+func TestSecretsAreEncryptedToTheRequestKey(t *testing.T) {
 	f := servertest.New(t, servertest.SQLite(t))
 	a := f.Join(t, "web")
-	set(t, f, api.SetSecretRequest{
+	setSecret(t, f, api.SetSecretRequest{
 		Secret: "db", Values: map[string]string{"A": "1"}, NodeSelector: &api.NodeSelector{Nodes: []string{"web"}},
 	})
-	renewed := renew(t, a)
+	renewed := renewCertificate(t, a)
 	for desc, agent := range map[string]*servertest.Agent{"old": a, "new": renewed} {
-		if sets, _, _ := fetch(t, agent, 0); sets["db"].Values["A"] != "1" {
+		if sets, _, _ := fetchSecrets(t, agent, 0); sets["db"].Values["A"] != "1" {
 			t.Errorf("sets with the %s key = %v, want A=1", desc, sets)
 		}
 	}
@@ -188,7 +188,7 @@ func TestSealedToTheKeyInUse(t *testing.T) {
 	_, err := f.Secrets.Fetch(renewed.Context(t.Context()), api.DocumentRequest{})
 	servertest.WantCode(t, "fetch with an unknown key", err, api.Unavailable)
 	servertest.WantCode(t, "ack with an unknown key", renewed.Ack(t, d.CommandID), api.Unavailable)
-	if got := ack(t, renew(t, renewed), d.CommandID); len(got) != 1 || got[0]["A"] != "1" {
+	if got := ackAndDecrypt(t, renewCertificate(t, renewed), d.CommandID); len(got) != 1 || got[0]["A"] != "1" {
 		t.Errorf("secrets after renewal = %v, want A=1", got)
 	}
 }
@@ -202,8 +202,8 @@ func TestSecretsTooLarge(t *testing.T) {
 		for _, name := range strings.Split("ABCDEF", "") {
 			halfOfLimit[name] = base64.StdEncoding.EncodeToString(make([]byte, 45<<10))
 		}
-		set(t, f, api.SetSecretRequest{Secret: "one", Values: halfOfLimit, NodeSelector: selector})
-		set(t, f, api.SetSecretRequest{Secret: "two", Values: halfOfLimit})
+		setSecret(t, f, api.SetSecretRequest{Secret: "one", Values: halfOfLimit, NodeSelector: selector})
+		setSecret(t, f, api.SetSecretRequest{Secret: "two", Values: halfOfLimit})
 		wantTooLarge := func(desc string, err error) {
 			t.Helper()
 			servertest.WantCode(t, desc, err, api.SecretsTooLarge)
@@ -218,13 +218,13 @@ func TestSecretsTooLarge(t *testing.T) {
 		_, err = f.Secrets.Set(t.Context(), api.SetSecretRequest{Secret: "three", Values: halfOfLimit, NodeSelector: selector})
 		wantTooLarge("third set on the node", err)
 		site := &api.NodeSelector{Labels: api.Labels{"site": "a"}}
-		set(t, f, api.SetSecretRequest{Secret: "site", Values: halfOfLimit, NodeSelector: site})
+		setSecret(t, f, api.SetSecretRequest{Secret: "site", Values: halfOfLimit, NodeSelector: site})
 		_, err = f.Enroll.UpdateNode(servertest.Admin(t), api.UpdateNodeRequest{Node: "web", SetLabels: site.Labels})
 		wantTooLarge("label that selects a third set", err)
-		if sets, _, _ := fetch(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, halfOfLimit) {
+		if sets, _, _ := fetchSecrets(t, a, 0); len(sets) != 2 || !maps.Equal(sets["two"].Values, halfOfLimit) {
 			t.Errorf("node has %d sets, want 2 intact", len(sets))
 		}
-		set(t, f, api.SetSecretRequest{Secret: "three", Values: halfOfLimit})
+		setSecret(t, f, api.SetSecretRequest{Secret: "three", Values: halfOfLimit})
 		put := api.PutAppRequest{App: "shop", AppDefinition: shopDefinition("web", "one", "two")}
 		if _, err := f.Apps.Put(t.Context(), put); err != nil {
 			t.Fatal(err)
@@ -246,21 +246,21 @@ func TestSecretsTooLarge(t *testing.T) {
 		f.Exec(t, `UPDATE secret_values SET encoded_bytes = encoded_bytes * 2`)
 		_, err = f.Secrets.Fetch(a.Context(t.Context()), api.DocumentRequest{})
 		wantTooLarge("fetch over the limit", err)
-		set(t, f, api.SetSecretRequest{Secret: "two", Unset: []string{"A"}}) // shrinking is always allowed
+		setSecret(t, f, api.SetSecretRequest{Secret: "two", Unset: []string{"A"}}) // shrinking is always allowed
 	})
 }
 
-func TestRelabelingChangesSets(t *testing.T) {
+func TestRelabelingNodeChangesItsSecrets(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, site := f.Join(t, "web"), api.Labels{"site": "a"}
 		for name, selector := range map[string]api.NodeSelector{"a": {Labels: site}, "b": {Nodes: []string{"web"}}} {
-			set(t, f, api.SetSecretRequest{Secret: name, Values: map[string]string{"A": "1"}, NodeSelector: &selector})
+			setSecret(t, f, api.SetSecretRequest{Secret: name, Values: map[string]string{"A": "1"}, NodeSelector: &selector})
 		}
 		check := func(req api.UpdateNodeRequest, want int) {
 			t.Helper()
-			before := cursor(t, a)
+			before := secretsCursor(t, a)
 			f.UpdateNode(t, req)
-			if got, _, _ := fetch(t, a, 0); len(got) != want || cursor(t, a) == before {
+			if got, _, _ := fetchSecrets(t, a, 0); len(got) != want || secretsCursor(t, a) == before {
 				t.Errorf("after %+v: node has %v, want %d items and a new cursor", req, got, want)
 			}
 		}

@@ -18,7 +18,7 @@ import (
 // maxValues is the maximum number of values in a set.
 const maxValues = 200
 
-// Set handles [api.SetSecret]. It creates or updates a set and notifies the
+// Set handles [api.SetSecret]. It creates or updates a secret set and notifies the
 // affected nodes. It returns [api.SecretsTooLarge] if a node or app would
 // exceed the size limit, and [api.NoEncryptionKey] if a named node has no encryption
 // key.
@@ -207,7 +207,7 @@ func (s *Service) Delete(ctx context.Context, req api.DeleteSecretRequest) (dele
 	return deleted, err
 }
 
-// deleteSet deletes all versions of a set, including pinned ones.
+// deleteSet deletes all versions of a set, including those pinned by app revisions.
 func deleteSet(tx *store.Tx, item set) error {
 	for _, table := range []string{"secret_values", "secret_retained_values"} {
 		if err := deleteValues(tx, `DELETE FROM `+table+` WHERE secret_id = $1`, item.id); err != nil {

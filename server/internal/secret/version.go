@@ -8,8 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// valuesAtVersion selects the values of set $1 as of version $2. The result is
-// complete only if that version is current or pinned (retained by [Service.Pin]).
+// valuesAtVersion selects the values of secret set $1 as of version $2. The result
+// is complete only if that version is current or pinned (retained by [Service.Pin]).
 const valuesAtVersion = `(
 	SELECT secret_id, name, version, encoded_bytes FROM secret_values
 	WHERE secret_id = $1 AND version <= $2
@@ -53,8 +53,9 @@ func deleteValues(tx *store.Tx, statement, setID string) error {
 	return nil
 }
 
-// retireValue removes a value from all versions after the current one, and
-// reports whether it existed. Call [pruneValues] afterward.
+// retireValue moves the named value to secret_retained_values, so that it belongs
+// to the set's current version but not to later ones. It reports whether the value
+// existed. Call [pruneValues] afterward.
 func retireValue(tx *store.Tx, current set, name string) (existed bool, err error) {
 	_, err = tx.Exec(`
 		INSERT INTO secret_retained_values (secret_id, name, version, last_version, encoded_bytes)
@@ -132,8 +133,9 @@ func (s *Service) Pin(tx *store.Tx, owner, app string, names []string) (map[stri
 	return versions, pin(tx, owner, sets)
 }
 
-// PinVersions is like [Service.Pin] for specific versions, by set name. It
-// returns [api.SecretMissing] unless each is current or is already pinned.
+// PinVersions is like [Service.Pin], but versions maps each set's name to the
+// version to pin. It returns [api.SecretMissing] unless each version is current or
+// is already pinned.
 func (s *Service) PinVersions(tx *store.Tx, owner, app string, versions map[string]int64) error {
 	sets, err := findForApp(tx, app, versions)
 	if err != nil {
@@ -144,8 +146,8 @@ func (s *Service) PinVersions(tx *store.Tx, owner, app string, versions map[stri
 
 // Fingerprint returns a keyed hash of the values in one version of a set. It
 // distinguishes versions that have the same number, which happens when a set
-// is changed after a restore. It returns [api.SecretMissing] if the version is
-// not stored.
+// is changed after the server is restored from a backup. It returns
+// [api.SecretMissing] if the version is not stored.
 func (s *Service) Fingerprint(tx *store.Tx, name string, version int64) (string, error) {
 	item, err := findVersion(tx, name, version)
 	if err != nil {

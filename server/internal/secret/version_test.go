@@ -17,7 +17,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-// The helpers in this file operate on the set "db" and the app "shop".
+// The helpers in this file operate on the secret set "db" and the app "shop". Pinning
+// a version retains its values after the set changes. Version 0 means the current one.
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -65,12 +66,12 @@ func TestPinnedVersionsAreRetained(t *testing.T) {
 			}
 		}
 		first, third := map[string]string{"A": "1", "B": "1", "C": "1"}, map[string]string{"A": "3", "C": "1"}
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: first})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: first})
 		must(t, pin(t, f, "first", 0))
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "2"}, Unset: []string{"B"}})
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "3"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "2"}, Unset: []string{"B"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "3"}})
 		must(t, pin(t, f, "third", 0))
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"B": "4", "C": "4"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"B": "4", "C": "4"}})
 		must(t, errors.Join(pin(t, f, "rollback", 1), unpin(t, f, "first")))
 		want(1, first)
 		want(2, nil)
@@ -91,9 +92,9 @@ func TestPinnedVersionsAreRetained(t *testing.T) {
 func TestPinConflictsWithConcurrentUnpin(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, storetest.Postgres(t))
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
+	setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 	must(t, pin(t, f, "first", 1))
-	set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "2"}})
+	setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "2"}})
 	unpinOnce := sync.OnceValue(func() error { return unpin(t, f, "first") })
 	err := f.Store.Update(t.Context(), func(tx *store.Tx) error {
 		_, err := tx.Exec(`SELECT 1 FROM secrets`) // takes the snapshot
@@ -106,12 +107,12 @@ func TestRecreatedSetDoesNotReuseVersions(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		request := api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}}
 		for range 2 {
-			must(t, pin(t, f, "old", set(t, f, request).Version))
+			must(t, pin(t, f, "old", setSecret(t, f, request).Version))
 		}
 		_, err := f.Secrets.Delete(t.Context(), api.DeleteSecretRequest{Secret: "db", Force: true})
 		must(t, err)
 		wantStoredValues(t, f, 0)
-		if got := set(t, f, api.SetSecretRequest{Secret: "db", AsUser: new("me")}); got.Version != 3 || !got.Created {
+		if got := setSecret(t, f, api.SetSecretRequest{Secret: "db", AsUser: new("me")}); got.Version != 3 || !got.Created {
 			t.Errorf("Set() = %+v, want a new set at version 3", got)
 		}
 		servertest.WantCode(t, "version 1", pin(t, f, "new", 1), api.SecretMissing)
@@ -123,8 +124,8 @@ func TestRecreatedSetDoesNotReuseVersions(t *testing.T) {
 func TestAllowedApps(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a := f.Join(t, "web")
-		set(t, f, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{"shop", "blog"}})
-		got := set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{"shop", "blog"}})
+		got := setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		if !slices.Equal(got.AllowedApps, []string{"blog", "shop"}) {
 			t.Errorf("allowed apps = %v, want [blog shop]", got.AllowedApps)
 		}
@@ -132,14 +133,14 @@ func TestAllowedApps(t *testing.T) {
 		queued := deployShop(t, f)
 		a.Fetch(t)
 
-		set(t, f, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{"blog"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{"blog"}})
 		servertest.WantCode(t, "put", putShop(t, f, "web", "db"), api.SecretNotAllowed)
 		servertest.WantCode(t, "pin", pin(t, f, "rollback", got.Version), api.SecretNotAllowed)
 		servertest.WantCode(t, "ack", a.Ack(t, queued.CommandID), api.CommandCanceled)
 		if n := f.Count(t, `FROM secret_deliveries`); n != 0 {
 			t.Errorf("%d deliveries were recorded, want 0", n)
 		}
-		set(t, f, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{}})
 		must(t, putShop(t, f, "web", "db"))
 	})
 }
@@ -148,7 +149,7 @@ func TestLimitedTokenCannotAddUnrestrictedSet(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		f.Join(t, "web")
 		for name, apps := range map[string][]string{"bound": {"shop"}, "used": {}, "other": {}} {
-			set(t, f, api.SetSecretRequest{Secret: name, AllowedApps: &apps})
+			setSecret(t, f, api.SetSecretRequest{Secret: name, AllowedApps: &apps})
 		}
 		must(t, putShop(t, f, "web", "used"))
 		ctx := auth.WithOperator(t.Context(), auth.Operator{ID: "ci", Scope: api.ScopeDeploy, Apps: []string{"shop"}})
@@ -166,7 +167,7 @@ func TestLimitedTokenCannotAddUnrestrictedSet(t *testing.T) {
 func TestDeliveriesAreRecordedAndPruned(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		busy, quiet := f.Join(t, "busy"), f.Join(t, "quiet")
-		set(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
+		setSecret(t, f, api.SetSecretRequest{Secret: "db", Values: map[string]string{"A": "1"}})
 		for range 2 { // a repeated ack is one delivery
 			_, err := deliver(t, quiet, "cmd_0", 0)
 			must(t, err)

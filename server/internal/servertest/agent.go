@@ -16,7 +16,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
-// Agent calls the services as one agent process of a joined node.
+// Agent simulates one agent process of a joined node. It calls the server's services
+// directly, without HTTP.
 type Agent struct {
 	*Fleet
 	ID, Name string

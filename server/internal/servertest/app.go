@@ -18,7 +18,7 @@ func Operator(t testing.TB, scope api.Scope, apps ...string) context.Context {
 // Admin returns the context of a request with an admin token.
 func Admin(t testing.TB) context.Context { return Operator(t, api.ScopeAdmin) }
 
-// AckSecrets fetches and acknowledges a deploy, and decrypts its secrets.
+// AckSecrets fetches and acknowledges a command, and decrypts its secrets.
 func (a *Agent) AckSecrets(t testing.TB, id string) (secrets api.CommandSecrets) {
 	t.Helper()
 	a.Fetch(t)

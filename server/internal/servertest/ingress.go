@@ -20,8 +20,8 @@ func RoutedApp(nodeName string, routes ...api.Route) api.AppDefinition {
 	}
 }
 
-// Certificate returns the upload of a self-signed certificate named "site" that is
-// valid for 30 days.
+// Certificate returns a request to upload a self-signed certificate named "site" that
+// is valid for 30 days.
 func Certificate(t testing.TB, from time.Time, hosts ...string) api.PutCertificateRequest {
 	t.Helper()
 	key := Key(t)

@@ -7,7 +7,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// KubeResource returns a resource that has only a key.
+// KubeResource returns a resource with only its kind, namespace and name set.
 func KubeResource(kind api.KubeKind, namespace, name string) api.KubeResource {
 	return api.KubeResource{KubeResourceKey: api.KubeResourceKey{Kind: kind, Namespace: namespace, Name: name}}
 }
@@ -30,8 +30,9 @@ func (f *Fleet) Cluster(t testing.TB, ref string) api.Cluster {
 	return c
 }
 
-// UploadSnapshot begins a snapshot with the cluster's current scope and sends the
-// resources, without committing it. It returns the snapshot's ID.
+// UploadSnapshot begins an inventory snapshot with the cluster's current
+// [api.InventoryScope] and sends the resources. It returns the snapshot's ID without
+// committing the snapshot.
 func (a *Agent) UploadSnapshot(t testing.TB, resources ...api.KubeResource) string {
 	t.Helper()
 	ctx := a.Context(t.Context())

@@ -13,7 +13,7 @@ var OfflineAfter = api.OfflineAfter(api.HeartbeatInterval)
 // Node returns the node with the given ID or name.
 func (f *Fleet) Node(t testing.TB, ref string) api.Node {
 	t.Helper()
-	if err := f.Presence.Sync(t.Context()); err != nil { // as for every operator request
+	if err := f.Presence.Sync(t.Context()); err != nil { // the server does this for every operator request
 		t.Fatal(err)
 	}
 	n, err := f.Nodes.Get(t.Context(), api.NodeRequest{Node: ref})

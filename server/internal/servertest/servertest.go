@@ -80,8 +80,8 @@ func New(t *testing.T, url string) *Fleet {
 }
 
 // Pair returns two servers that share a PostgreSQL database, keys, storage and a
-// clock, and that are connected by their buses. It marks t as parallel. Background
-// jobs do not run.
+// clock, and that exchange messages over the message bus. It marks t as parallel.
+// Background jobs do not run.
 func Pair(t *testing.T) (a, b *Fleet) {
 	t.Helper()
 	t.Parallel()

@@ -11,7 +11,7 @@ import (
 // Base names of the cookies.
 const (
 	sessionCookie = "beckon_session"
-	flowCookie    = "beckon_oidc"
+	flowCookie    = "beckon_oidc" // state of an OpenID Connect sign-in in progress
 )
 
 func isHTTPS(origin string) bool { return strings.HasPrefix(origin, "https://") }
@@ -40,7 +40,8 @@ func (s *Service) setCookie(w http.ResponseWriter, r *http.Request, base, value 
 	http.SetCookie(w, &http.Cookie{
 		Name: s.cookieName(r, base), Value: value, Path: "/", MaxAge: int(ttl.Seconds()),
 		HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		// The Origin header reveals a TLS-terminating proxy even without a public URL.
+		// Behind a TLS-terminating proxy, the Origin header shows that the browser uses
+		// HTTPS even if no public URL is configured.
 		Secure: isHTTPS(s.origin(r)) || isHTTPS(r.Header.Get("Origin")),
 	})
 }

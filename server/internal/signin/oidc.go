@@ -47,8 +47,8 @@ func (s *Service) StartOIDC(w http.ResponseWriter, r *http.Request, next string)
 }
 
 // FinishOIDC handles the provider's redirect and starts a session. It returns
-// the path given to [Service.StartOIDC], or "/" if that was not a local path. A
-// user who matches no grant gets [api.InsufficientScope].
+// the path given to [Service.StartOIDC], or "/" if that was not a local path. It
+// returns [api.InsufficientScope] if no --oidc-grant rule gives the user access.
 func (s *Service) FinishOIDC(w http.ResponseWriter, r *http.Request) (next string, err error) {
 	if s.oidc == nil {
 		return "", oidcDisabled()

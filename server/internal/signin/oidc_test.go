@@ -88,7 +88,8 @@ func TestOIDCWithRealProvider(t *testing.T) {
 	})
 }
 
-// faultyProvider issues whatever claims a test asks for.
+// faultyProvider is a fake OIDC provider. It issues whatever claims a test asks for,
+// including invalid ones, and can simulate an outage.
 type faultyProvider struct {
 	url string
 	key *ecdsa.PrivateKey

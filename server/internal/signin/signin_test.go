@@ -218,7 +218,7 @@ func TestLinkWorksOnce(t *testing.T) {
 	})
 }
 
-func TestSignInsAreBounded(t *testing.T) {
+func TestSessionCountLinkCountAndSignInRateAreLimited(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		token, oldest, other := createToken(t, f, "ann", nil), newBrowser(f), newBrowser(f)
 		noError(t, other.signInWithToken(createToken(t, f, "bob", nil)))

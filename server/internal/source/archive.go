@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// newFileID stands for an archive that a dry run did not store.
+	// newFileID is the placeholder ID of an archive that a dry run did not store.
 	newFileID = "file_new"
-	// maxStoredBytes bounds the total size of the archives of one fetch.
+	// maxStoredBytes bounds the total size of the archives created from one git fetch.
 	maxStoredBytes = 4 * api.MaxFileBytes
 )
 
@@ -76,6 +76,7 @@ func (j *job) storeContext(
 	if err != nil {
 		return api.Archive{}, err
 	}
+	// Reject a Dockerfile path that leads out of the repository.
 	for _, name := range []string{"Dockerfile", "dockerfile"} {
 		if _, err := c.Path(filepath.Join(rel, cmp.Or(opts.Settings.Dockerfile, name))); err != nil {
 			return api.Archive{}, err
@@ -93,7 +94,8 @@ func (j *job) storeContext(
 	return j.store(ctx, packed)
 }
 
-// store stores an archive as an encrypted file and removes it.
+// store stores an archive as an encrypted file and deletes its temporary copy. A dry
+// run only looks for an identical file that is already stored.
 func (j *job) store(ctx context.Context, packed *pack.Archive) (_ api.Archive, err error) {
 	defer packed.Remove()
 	if j.storedBytes += packed.Size; j.storedBytes > maxStoredBytes {

@@ -112,7 +112,8 @@ type job struct {
 	result      Result
 }
 
-// checkout returns the checkout of a source and the path of its directory.
+// checkout fetches the repository and ref of src, unless the job already has. It
+// returns the checkout and the path of src.Dir inside it.
 func (j *job) checkout(ctx context.Context, src api.GitSource) (c *git.Checkout, dir string, err error) {
 	const maxCheckouts = 10 // bounds the disk space in use
 	key := api.GitSource{URL: src.URL, Ref: src.Ref}
@@ -147,7 +148,8 @@ func (j *job) loadProject(ctx context.Context, src api.ComposeSource) error {
 	if err != nil {
 		return err
 	}
-	// Otherwise, a push could read the uploads of other apps.
+	// Without this check, anyone who can push to the repository could read the uploads
+	// of other apps.
 	if len(project.Spec.Archives()) > 0 {
 		return api.Errorf(api.Invalid,
 			"a Compose file in a repository cannot refer to uploads by file_id; commit the files instead")

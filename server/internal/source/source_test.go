@@ -108,7 +108,7 @@ func TestFetchRefusesUnsafeContent(t *testing.T) {
 	}
 }
 
-func TestDryRunsAreLimited(t *testing.T) {
+func TestAtMostTwoDryRunsRunConcurrently(t *testing.T) {
 	t.Parallel()
 	f := servertest.New(t, servertest.SQLite(t))
 	ctx, cancel := context.WithCancel(t.Context())

@@ -14,9 +14,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Storage outside the data directory has a random ID, which is stored in idFile and
-// in a row of the settings table. Without that row, the storage is the data
-// directory.
+// Storage outside the data directory has a random ID that ties it to one database.
+// The ID is stored both in the storage (idFile) and in the database's settings table
+// (idSetting). A database without that setting uses the data directory as its storage.
 const (
 	idFile    = "storage.id"
 	idSetting = "storage_id"
@@ -136,8 +136,8 @@ func (s *Storage) checkCopied(ctx context.Context, st *store.Store) error {
 	return err
 }
 
-// VerifyBeforeStart is like [Storage.Verify], but waits for another server that is in
-// [Storage.Start].
+// VerifyBeforeStart is like [Storage.Verify], but first waits for any other server
+// to finish [Storage.Start].
 func (s *Storage) VerifyBeforeStart(ctx context.Context, st *store.Store) error {
 	return st.WithLock(ctx, startLock, store.LockExclusive, func(ctx context.Context) error {
 		return s.Verify(ctx, st)

@@ -22,7 +22,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func open(t *testing.T, dataDir, location string) *storage.Storage {
+func newStorage(t *testing.T, dataDir, location string) *storage.Storage {
 	t.Helper()
 	s, err := storage.New(storage.Config{DataDir: dataDir, Location: location})
 	must(t, err)
@@ -41,10 +41,10 @@ func TestStorageBelongsToOneDatabase(t *testing.T) {
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		st := storetest.Open(t, url, time.Now)
 		data, shared, moved := t.TempDir(), t.TempDir(), t.TempDir()
-		start := func(dataDir, location string) error { return open(t, dataDir, location).Start(t.Context(), st) }
+		start := func(dataDir, location string) error { return newStorage(t, dataDir, location).Start(t.Context(), st) }
 
 		must(t, start(data, ""))
-		must(t, blob.WriteObject(t.Context(), open(t, data, "").Registry, "layer", []byte("x")))
+		must(t, blob.WriteObject(t.Context(), newStorage(t, data, "").Registry, "layer", []byte("x")))
 		wantConflict(t, "adding an empty storage", start(data, shared), "lacks registry/layer")
 		must(t, os.CopyFS(shared, os.DirFS(data)))
 		must(t, start(data, shared))
@@ -58,7 +58,7 @@ func TestStorageBelongsToOneDatabase(t *testing.T) {
 		other, err := store.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "db"), time.Now)
 		must(t, err)
 		defer other.Close()
-		s := open(t, t.TempDir(), shared)
+		s := newStorage(t, t.TempDir(), shared)
 		wantConflict(t, "another database", s.Start(t.Context(), other), "belongs to another database")
 		wantConflict(t, "another backup", s.Restore(t.Context(), other, t.TempDir(), false), "--replace")
 		must(t, s.Restore(t.Context(), other, t.TempDir(), true))

@@ -13,12 +13,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// Restore assigns the storage to the database of a backup that was unpacked into dir.
-// If the storage is outside the data directory, it also moves the backup's uploads
-// there. It deletes nothing from the storage, so the restore may still be abandoned.
+// Restore links the storage to restored, the database of a backup that was unpacked
+// into dir. If the storage is outside the data directory, Restore moves the backup's
+// uploads there and records the same storage ID in the storage and in the database.
+// It deletes nothing from the storage, so the restore may still be abandoned.
 //
 // It returns [api.Conflict] if the storage already has an ID, unless replace is set.
-// Even the backup's own ID may belong to a database that is still in use.
+// That applies even if the ID matches the backup's, because the database that was
+// backed up may still be using the storage.
 func (s *Storage) Restore(ctx context.Context, restored *store.Store, dir string, replace bool) error {
 	if !s.external() {
 		return saveIdentity(ctx, restored, identity{})

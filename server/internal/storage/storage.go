@@ -15,7 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/blob"
 )
 
-// These are the directories in the storage, besides the namespaces of package blob.
+// Top-level directories of the storage. It also has a directory for each
+// [blob.Namespace].
 const (
 	RegistryDir  = "registry"
 	TransfersDir = "transfers"

@@ -18,7 +18,9 @@ const (
 	cacheTopic = "cache"
 )
 
-// cache holds query results until the next invalidating write, and summaries.
+// cache holds the results of [Cached] and the state of each [Summary]. The results
+// are discarded by an invalidating write: a transaction that calls [Tx.InvalidateCache]
+// or [Tx.MarkChanged].
 type cache struct {
 	bus *bus.Bus
 
@@ -28,7 +30,7 @@ type cache struct {
 	entries map[string]cacheEntry
 
 	summaries  map[any]*summaryState // by *Summary
-	committing map[change]int        // changes that those writes make, with counts
+	committing map[change]int        // number of committing writes that make each change
 }
 
 type cacheEntry struct {
@@ -117,8 +119,9 @@ func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done fun
 	}
 }
 
-// addWriters records that a write begins to commit (n is 1), has ended (-1), or
-// has happened elsewhere (0).
+// addWriters discards the cached results and records that a write with the given
+// changes is about to commit (n is 1), has ended (-1), or was committed by another
+// server (0).
 func (c *cache) addWriters(n int, changes []change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -83,8 +83,8 @@ func archiveTables(tx *Tx, archiveSchema string) error {
 }
 
 // PostgresTables lists the tables in the PostgreSQL database at url, regardless
-// of its schema version. It is the first contact of maintenance commands with the
-// database, so an error gives the cause that is withheld from API clients.
+// of its schema version. Maintenance commands call it before any other query, so it
+// returns the underlying database error, which is normally hidden from API clients.
 func PostgresTables(ctx context.Context, url string) (names []string, err error) {
 	s, err := connect(url, time.Now)
 	if err != nil {

@@ -11,13 +11,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// OpenFiles is like Open with custom migrations.
-func OpenFiles(ctx context.Context, url string, files fs.FS) (*Store, error) {
+// OpenWithMigrations is like Open with custom migrations.
+func OpenWithMigrations(ctx context.Context, url string, files fs.FS) (*Store, error) {
 	return open(ctx, url, time.Now, files, false)
 }
 
-// OpenSharedFiles is like OpenShared with custom migrations.
-func OpenSharedFiles(ctx context.Context, url string, files fs.FS) (*Store, error) {
+// OpenSharedWithMigrations is like OpenShared with custom migrations.
+func OpenSharedWithMigrations(ctx context.Context, url string, files fs.FS) (*Store, error) {
 	return open(ctx, url, time.Now, files, true)
 }
 
@@ -69,7 +69,8 @@ func (s *Store) TakeStatements(t *testing.T) (statements []string) {
 	return statements
 }
 
-// HoldSchemaVersion acts as a running server that has the given number of migrations.
+// HoldSchemaVersion takes the PostgreSQL advisory lock that a running server holds
+// for its schema version (its number of migrations). stop releases the lock.
 func HoldSchemaVersion(t *testing.T, url string, version int) (stop func()) {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), url)

@@ -13,8 +13,8 @@ const (
 	// maxIdleYields is how many times in a row the committer yields the processor
 	// without receiving another update before it starts a batch.
 	maxIdleYields = 2
-	// maxYieldTime limits the yields for one batch. On a busy server, each can take
-	// tens of milliseconds and still bring only one update.
+	// maxYieldTime limits the total time spent yielding for one batch. On a busy
+	// server, one yield can take tens of milliseconds and add only one update.
 	maxYieldTime = 10 * time.Millisecond
 )
 
@@ -22,8 +22,8 @@ var errGoexit = errors.New("transaction function called runtime.Goexit")
 
 // groupCommitter batches concurrent updates into one transaction, so that they
 // share one fsync. There is no timer: a batch consists of the updates that
-// arrived while the previous one was committing, and those of goroutines that are
-// ready to run.
+// arrived while the previous batch was committing, plus the updates that runnable
+// goroutines submit when the committer yields the processor.
 type groupCommitter struct {
 	store *Store
 	queue chan *update

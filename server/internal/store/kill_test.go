@@ -41,7 +41,7 @@ func commitLoop(dir string) error {
 	if err != nil {
 		return err
 	}
-	s, err := store.OpenFiles(context.Background(), "sqlite:"+filepath.Join(dir, "state.db"), fstest.MapFS{
+	s, err := store.OpenWithMigrations(context.Background(), "sqlite:"+filepath.Join(dir, "state.db"), fstest.MapFS{
 		"sql/0001_table.sql": {Data: []byte(schemaV1["0001_table.sql"])}, "sql.golden": {Data: golden},
 	})
 	if err != nil {
@@ -80,7 +80,7 @@ func TestCommittedRowsSurviveKill(t *testing.T) {
 		t.Fatalf("lock is still held after its process was killed: %v", err)
 	}
 	defer lock.Release()
-	s, err := store.OpenFiles(t.Context(), url, fsys)
+	s, err := store.OpenWithMigrations(t.Context(), url, fsys)
 	if err != nil {
 		t.Fatal(err)
 	}

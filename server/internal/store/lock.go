@@ -24,9 +24,9 @@ const (
 // database.
 var ErrLocked = errors.New("in use by another server")
 
-// Lock is the right to serve from, or restore into, a data directory and its
-// database. It is advisory: commands such as backup open the database without it.
-// It is released automatically when the process exits.
+// Lock is a lock on a data directory and its database, which a process holds while
+// it runs a server or restores a backup. It is advisory: commands such as backup open
+// the database without it. It is released automatically when the process exits.
 type Lock struct {
 	dir      *os.File
 	sqlite   *os.File      // nil for PostgreSQL

@@ -103,7 +103,8 @@ func TestLogBecomesVisibleInOrder(t *testing.T) {
 	})
 }
 
-// The order depends on neither when a transaction began nor the servers' clocks.
+// Log IDs follow the order in which transactions commit, regardless of when the
+// transactions began and of the servers' clocks.
 func TestPostgresLogFollowsCommitOrder(t *testing.T) {
 	url := storetest.Postgres(t)
 	a, b := storetest.Open(t, url, time.Now), storetest.Open(t, url, time.Now)
@@ -124,8 +125,9 @@ func TestPostgresLogFollowsCommitOrder(t *testing.T) {
 	}
 }
 
-// Each mutation sees the previous one, without a retry and across servers. One that
-// fails or is canceled while it waits does not keep the lock.
+// Each call to Mutate sees the writes of the previous call without having to retry,
+// even if another server made that call. A call that fails, or is canceled while it
+// waits for the lock, does not leave the lock held.
 func TestPostgresSerializesMutations(t *testing.T) {
 	url := storetest.Postgres(t)
 	stores := []*store.Store{storetest.Open(t, url, time.Now), storetest.Open(t, url, time.Now)}

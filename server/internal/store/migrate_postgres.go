@@ -48,8 +48,8 @@ func lockSchemaVersion(ctx context.Context, conn *pgx.Conn, version int) error {
 	return err
 }
 
-// ignoreNewerCompatible removes the migrations of a newer version from applied, if all
-// of them are compatible.
+// ignoreNewerCompatible removes the migrations of a newer server version from applied,
+// which is keyed by file name, if all of them are backward compatible.
 func ignoreNewerCompatible(known []migration, applied map[string]string) {
 	isNewer := func(name, _ string) bool { return name >= fmt.Sprintf("%04d_", len(known)+1) }
 	for name := range applied {
@@ -116,8 +116,9 @@ func prepareMigrations(tx *Tx, pending []migration) error {
 	return err
 }
 
-// recordIdentity makes later PostgreSQL connections check that the database is still
-// the same one, and still compatible.
+// recordIdentity records the OID of the migrations table and this binary's last
+// migration. Later PostgreSQL connections use them to check that the database has not
+// been replaced and that its schema is still compatible.
 func (s *Store) recordIdentity(ctx context.Context, files fs.FS) error {
 	d, ok := s.dialect.(postgres)
 	if !ok {
@@ -135,7 +136,8 @@ func (s *Store) recordIdentity(ctx context.Context, files fs.FS) error {
 	return nil
 }
 
-// checkSchemaNotNewer prevents a snapshot that would omit the data of a newer version.
+// checkSchemaNotNewer returns an error if a newer server version has migrated the
+// database. A backup taken by this version would omit the data that it does not know.
 func checkSchemaNotNewer(tx *Tx) error {
 	var applied int
 	if err := tx.QueryRow(`SELECT COUNT(*) FROM migrations`).Scan(&applied); err != nil {

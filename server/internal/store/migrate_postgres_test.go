@@ -56,10 +56,10 @@ func TestOlderServerRunsOnCompatibleSchema(t *testing.T) {
 	if err := checkSession(t, old); err != nil {
 		t.Errorf("Check() = %v, want nil", err)
 	}
-	closeStore(t, openWithMigrations(t, url, schemaV1)) // a restart
+	closeStore(t, openWithMigrations(t, url, schemaV1)) // the older server restarts
 
 	mustExec(t, old, `ALTER TABLE t DROP COLUMN b`)
-	_, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV1))
+	_, err := store.OpenWithMigrations(t.Context(), url, migrationFS(t, url, schemaV1))
 	wantErrorText(t, "Open() without a known column", err, "is missing")
 }
 
@@ -71,10 +71,10 @@ func TestIncompatibleMigrationWaitsForOlderServers(t *testing.T) {
 	stopOld := store.HoldSchemaVersion(t, url, 1)
 	store.HoldSchemaVersion(t, url, 2) // the new server itself
 	newer := withMigration("0002_c.sql")
-	_, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, newer))
+	_, err := store.OpenWithMigrations(t.Context(), url, migrationFS(t, url, newer))
 	wantErrorText(t, "Open() beside an older server", err, "0002_c.sql is incompatible with older servers")
 
-	stopOld() // or it loses its database connection
+	stopOld() // as when the older server stops or loses its database connection
 	closeStore(t, openWithMigrations(t, url, newer))
 	if err := checkSession(t, old); !errors.Is(err, store.ErrDatabaseChanged) {
 		t.Errorf("Check() = %v, want ErrDatabaseChanged", err)
@@ -111,9 +111,9 @@ func TestRollingUpgradeOfCurrentSchema(t *testing.T) {
 	}
 	defer lock.Release()
 	old := storetest.Open(t, url, time.Now)
-	_, err = store.OpenFiles(t.Context(), url, nextRelease(t, ".sql"))
+	_, err = store.OpenWithMigrations(t.Context(), url, nextRelease(t, ".sql"))
 	wantErrorText(t, "Open() with an incompatible migration", err, "incompatible with older servers")
-	newer, err := store.OpenFiles(t.Context(), url, nextRelease(t, ".compatible.sql"))
+	newer, err := store.OpenWithMigrations(t.Context(), url, nextRelease(t, ".compatible.sql"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,12 +133,12 @@ func TestWaitingMigrationDoesNotBlockQueries(t *testing.T) {
 	old := openWithMigrations(t, url, schemaV1)
 	defer closeStore(t, old)
 	files, migrated := migrationFS(t, url, withMigration("0002_c.compatible.sql")), make(chan error, 1)
-	err := old.View(t.Context(), func(tx *store.Tx) error { // such as a backup
+	err := old.View(t.Context(), func(tx *store.Tx) error { // a long-running reader, such as a backup
 		if _, err := tx.Exec(`SELECT COUNT(*) FROM t`); err != nil {
 			return err
 		}
 		go func() {
-			s, err := store.OpenFiles(t.Context(), url, files)
+			s, err := store.OpenWithMigrations(t.Context(), url, files)
 			if err == nil {
 				err = s.Close()
 			}

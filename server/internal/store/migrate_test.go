@@ -38,7 +38,7 @@ func migrationFS(t *testing.T, url string, migrations map[string]string) fs.FS {
 
 func openWithMigrations(t *testing.T, url string, migrations map[string]string) *store.Store {
 	t.Helper()
-	s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, migrations))
+	s, err := store.OpenWithMigrations(t.Context(), url, migrationFS(t, url, migrations))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,11 +110,11 @@ func TestFailedMigrationRollsBack(t *testing.T) {
 		broken["sql/0002_more.sql"] = &fstest.MapFile{
 			Data: []byte("ALTER TABLE t ADD COLUMN c BIGINT; INSERT INTO nowhere (a) VALUES (1);"),
 		}
-		_, err := store.OpenFiles(t.Context(), url, broken)
+		_, err := store.OpenWithMigrations(t.Context(), url, broken)
 		if err == nil || !strings.Contains(err.Error(), "0002_more.sql") {
 			t.Fatalf("Open() = %v, want an error that names 0002_more.sql", err)
 		}
-		s, err := store.OpenFiles(t.Context(), url, valid)
+		s, err := store.OpenWithMigrations(t.Context(), url, valid)
 		if err != nil {
 			t.Fatalf("Open() after a failed migration: %v", err)
 		}
@@ -154,7 +154,7 @@ func TestMigrationNumbersMustBeContiguous(t *testing.T) {
 		for _, file := range names {
 			fsys["sql/"+file] = &fstest.MapFile{Data: []byte("SELECT 1")}
 		}
-		_, err := store.OpenFiles(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "state.db"), fsys)
+		_, err := store.OpenWithMigrations(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "state.db"), fsys)
 		if err == nil || !strings.Contains(err.Error(), "must be contiguous") {
 			t.Errorf("%s: Open() = %v, want a numbering error", name, err)
 		}
@@ -192,7 +192,7 @@ func TestOpenRejectsMismatchedSchema(t *testing.T) {
 					mustExec(t, s, c.change)
 				}
 				closeStore(t, s)
-				s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, c.openWith))
+				s, err := store.OpenWithMigrations(t.Context(), url, migrationFS(t, url, c.openWith))
 				if err == nil {
 					s.Close()
 				}

@@ -10,6 +10,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
+// While server a holds the lock that serializes Mutate calls, the calls that wait on
+// server b must not use up b's connection pool and block its Update calls.
 func TestWaitingMutationsLeaveConnectionsForUpdates(t *testing.T) {
 	t.Parallel()
 	url := storetest.MigratedPostgres(t)

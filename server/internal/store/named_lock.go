@@ -34,9 +34,9 @@ var ErrLockBusy = errors.New("the lock is held")
 // as changes to storage. As with a [sync.RWMutex], locks are not reentrant, and a
 // waiting exclusive lock blocks new shared ones. Do not call it in a transaction.
 //
-// PostgreSQL releases a server's locks when their connection is lost. The context
-// of fn is then canceled, typically within a second, and a failure of fn is
-// reported as [api.Unavailable].
+// PostgreSQL releases a server's locks when the database connection that holds them
+// is lost. The context of fn is then canceled, typically within a second, and a failure
+// of fn is reported as [api.Unavailable].
 func (s *Store) WithLock(ctx context.Context, name string, mode LockMode, fn func(context.Context) error) error {
 	unlock, err := s.localLocks.acquire(ctx, name, mode)
 	if err != nil {
@@ -108,7 +108,8 @@ func (l *localLocks) acquire(ctx context.Context, name string, mode LockMode) (u
 	}, nil
 }
 
-// addUsers returns the named lock, which exists as long as it has users.
+// addUsers adds n, which may be negative, to the named lock's reference count and
+// returns the lock. It creates the lock on first use and deletes it at a count of zero.
 func (l *localLocks) addUsers(name string, n int) *localLock {
 	l.mu.Lock()
 	defer l.mu.Unlock()

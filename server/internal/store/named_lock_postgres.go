@@ -35,9 +35,10 @@ var (
 	}}
 )
 
-// remoteLocks holds a server's named locks as advisory locks. They all use one
-// connection, and waiters poll, so no number of them can exhaust a pool. The locks
-// of one session do not conflict, so callers must hold the [localLock] first.
+// remoteLocks holds a server's named locks as advisory locks. All locks share one
+// connection, and waiters poll instead of blocking, so they cannot exhaust a
+// connection pool. PostgreSQL lets a session take a lock that it already holds, so
+// callers must first hold the [localLock] to exclude other goroutines.
 type remoteLocks struct {
 	database postgres
 
@@ -50,7 +51,7 @@ type remoteLocks struct {
 func (l *remoteLocks) acquire(
 	ctx context.Context, name string, mode LockMode,
 ) (session *lockSession, release func(), err error) {
-	name = url.QueryEscape(name) // invalid text would fail a query, and with it the session
+	name = url.QueryEscape(name) // invalid text would fail a query, which closes the session
 	for range 2 {                // the connection may have broken while it was idle
 		if session, err = l.connect(ctx); err != nil {
 			break

@@ -45,7 +45,7 @@ func lockIsFree(t *testing.T, st *store.Store, name string, mode store.LockMode)
 }
 
 func testNamedLocks(t *testing.T, a, b *store.Store) {
-	want := func(when string, shared, exclusive bool) {
+	wantAvailable := func(when string, shared, exclusive bool) {
 		t.Helper()
 		gotShared, gotExclusive := lockIsFree(t, b, "x", store.LockShared), lockIsFree(t, b, "x", store.LockExclusive)
 		if gotShared != shared || gotExclusive != exclusive {
@@ -55,32 +55,32 @@ func testNamedLocks(t *testing.T, a, b *store.Store) {
 	}
 	holdLock(t, a, "another", store.LockExclusive)
 	release := holdLock(t, a, "x", store.LockExclusive)
-	want("exclusive holder", false, false)
+	wantAvailable("exclusive holder", false, false)
 	release()
 	first, second := holdLock(t, a, "x", store.LockShared), holdLock(t, a, "x", store.LockShared)
 	first()
-	want("shared holder", true, false)
+	wantAvailable("shared holder", true, false)
 
 	// A waiting exclusive lock blocks shared ones, until it gives up.
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	wait := func(ctx context.Context) {
+	startExclusiveWaiter := func(ctx context.Context) {
 		go func() { done <- b.WithLock(ctx, "x", store.LockExclusive, func(context.Context) error { return nil }) }()
 		for lockIsFree(t, a, "x", store.LockShared) {
 			time.Sleep(time.Millisecond)
 		}
 	}
-	wait(ctx)
+	startExclusiveWaiter(ctx)
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Errorf("WithLock() = %v, want it canceled", err)
 	}
-	wait(t.Context())
+	startExclusiveWaiter(t.Context())
 	second()
 	if err := <-done; err != nil {
 		t.Errorf("WithLock() after the release = %v", err)
 	}
-	want("no holder", true, true)
+	wantAvailable("no holder", true, true)
 }
 
 func TestNamedLocksInOneServer(t *testing.T) {

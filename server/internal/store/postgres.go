@@ -78,9 +78,12 @@ func (postgres) lockMutations(tx *Tx) error {
 // UUIDv7. See RFC 9562, section 6.2.
 const tickBits = 12
 
-// reserveLogIDs takes a lock that lasts until the commit is visible. The timestamps
-// of the IDs come from a sequence that follows the servers' clocks but never goes
-// backward. Unlike a row, a sequence is not subject to the transaction's snapshot.
+// reserveLogIDs returns a generator of up to n increasing UUIDv7 IDs. It takes a lock
+// that lasts until the commit is visible, so that IDs are in commit order.
+//
+// The timestamps of the IDs come from a PostgreSQL sequence that follows the servers'
+// clocks but never goes backward. Unlike a row, a sequence always has its latest
+// value, regardless of the transaction's snapshot.
 func (postgres) reserveLogIDs(tx *Tx, prefix string, n int) (func() string, error) {
 	var tick int64
 	err := tx.QueryRow(`

@@ -21,16 +21,16 @@ import (
 // connectTimeout applies unless the URL sets connect_timeout.
 const connectTimeout = 5 * time.Second
 
-// poolSettings ends the sessions of a host that has been unreachable for about 30
-// seconds.
+// poolSettings makes PostgreSQL close this server's sessions if this server has
+// been unreachable for about 30 seconds.
 const poolSettings = `
 	SET tcp_keepalives_idle = 15;
 	SET tcp_keepalives_interval = 5;
 	SET tcp_keepalives_count = 3;
 	SET tcp_user_timeout = 30000`
 
-// writePoolSettings also ends the transaction of a frozen process, whose locks
-// would block the other servers.
+// writePoolSettings also makes PostgreSQL abort the transaction of a frozen server
+// process, whose locks would block the other servers.
 const writePoolSettings = poolSettings + `; SET idle_in_transaction_session_timeout = '10s'`
 
 // ErrDatabaseChanged means that the database was restored, or upgraded to an

@@ -16,8 +16,9 @@ import (
 var (
 	// tableAccess matches a step of a query plan that reads a table.
 	tableAccess = regexp.MustCompile(`^(SCAN|SEARCH) `)
-	// boundedAccess matches a step whose rows do not grow with the fleet: it looks up
-	// one object or one node's rows, or its table has no rows per node.
+	// boundedAccess matches a step that reads the same number of rows however many
+	// nodes there are: it looks up one object or one node's rows, or its table does not
+	// grow with the number of nodes.
 	boundedAccess = regexp.MustCompile(`\b(id|rowid|name|hash|node_id|command_id|deployment_id)=\?` +
 		`|^\w+ (CONSTANT|newest|apps|revisions|registry_logins|timelines)\b` +
 		`|batches_running_idx|node_mesh_gateway_idx|rollouts_version_id_idx|secret_values|secret_retained_values`)

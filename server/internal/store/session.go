@@ -26,8 +26,8 @@ const (
 	leaderLock   = schemaOID + `, ` + leaderLockID
 )
 
-// advisoryLocks selects the advisory locks that are held on the current schema. objid
-// is the second half of the key.
+// advisoryLocks selects the advisory locks that are held on the current schema. A lock's
+// key is a pair: the schema's OID (classid in pg_locks) and a lock ID (objid).
 const advisoryLocks = ` FROM pg_locks
 	WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = ` + schemaOID + `::oid
 		AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`
@@ -82,8 +82,9 @@ func (s *Store) OpenSession() (*Session, error) {
 	return session, nil
 }
 
-// run calls fn with a timeout. It cannot be canceled otherwise, because that would
-// close the connection and release the lock.
+// run calls fn with a context that expires after sessionTimeout. Callers cannot pass
+// their own context, because canceling a statement would close the connection and
+// release the leader lock.
 func (s *Session) run(fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), sessionTimeout)
 	defer cancel()
@@ -94,7 +95,8 @@ func (s *Session) run(fn func(context.Context) error) error {
 	return err
 }
 
-// QueryRow runs a statement that returns one row, when the result is scanned.
+// QueryRow returns a Scanner for a statement that yields one row. The statement does
+// not run until Scan is called.
 func (s *Session) QueryRow(query string, args ...any) Scanner {
 	return scannerFunc(func(dest ...any) error {
 		return s.run(func(ctx context.Context) error { return s.conn.QueryRow(ctx, query, args...).Scan(dest...) })

@@ -15,9 +15,9 @@ type Contents struct {
 }
 
 // Snapshot writes a consistent copy of the database to the empty file at path
-// and verifies it with [Inspect], which also runs readers on the copy. The copy
-// is always in SQLite format and includes every write that committed before the
-// call. Other processes can continue to write.
+// and verifies it with [Inspect], which also calls each function in readers with a
+// read transaction on the copy. The copy is always in SQLite format and includes
+// every write that committed before the call. Other processes can continue to write.
 func (s *Store) Snapshot(ctx context.Context, path string, readers ...func(*Tx) error) (c Contents, err error) {
 	if err := s.startOperation(); err != nil {
 		return c, err
@@ -54,8 +54,9 @@ func (postgres) snapshot(ctx context.Context, s *Store, path string) error {
 	return errors.Join(err, dst.Close())
 }
 
-// Inspect checks the integrity of the SQLite file at path, runs readers on it
-// and returns a summary. The file must not change during the call.
+// Inspect checks the integrity of the SQLite file at path, calls each function in
+// readers with a read transaction on the file, and returns a summary. The file must
+// not change during the call.
 func Inspect(ctx context.Context, path string, readers ...func(*Tx) error) (c Contents, err error) {
 	db, err := sql.Open("sqlite", sqlite{path}.dsn()+readPragmas+"&immutable=1")
 	if err != nil {

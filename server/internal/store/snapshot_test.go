@@ -111,7 +111,7 @@ func snapshotRows(t *testing.T, s *store.Store, tables []string) (all []string) 
 // which satisfies the foreign keys.
 func fillAllTables(t *testing.T, s *store.Store) (tables []string) {
 	t.Helper()
-	for line := range strings.Lines(readGolden(t)) {
+	for line := range strings.Lines(readGoldenSchema(t)) {
 		name, found := strings.CutPrefix(line, "table ")
 		name, _, _ = strings.Cut(name, ":")
 		if found && name != "migrations" && (len(tables) == 0 || tables[len(tables)-1] != name) {
@@ -135,7 +135,7 @@ func fillAllTables(t *testing.T, s *store.Store) (tables []string) {
 	return tables
 }
 
-func readGolden(t *testing.T) string {
+func readGoldenSchema(t *testing.T) string {
 	t.Helper()
 	data, err := os.ReadFile("../../../schema/sql.golden")
 	if err != nil {
@@ -164,7 +164,7 @@ func fillTable(t *testing.T, s *store.Store, table string) error {
 				case "BOOLEAN", "BOOL":
 					values = append(values, n%2 == 0)
 				case "BYTEA":
-					values = append(values, []byte{0, 0xff, byte(n)}[:min(n, 3)]) // unique, and once empty
+					values = append(values, []byte{0, 0xff, byte(n)}[:min(n, 3)]) // unique; empty in row 0
 				default:
 					values = append(values, int64(n)<<40)
 				}

@@ -29,11 +29,11 @@ type Store struct {
 	clock       func() time.Time
 	read, write *sql.DB
 	committer   *groupCommitter // nil if the database supports concurrent writers
-	mutations   chan struct{}   // semaphore; nil if there is a committer
+	mutations   chan struct{}   // limits concurrent Mutate calls; nil if there is a committer
 	stats       statsRecorder
 	bus         *bus.Bus
 	cache       cache
-	keyed       keyedEntries
+	keyed       keyedEntries // contents of every KeyedCache
 	localLocks  localLocks
 	remoteLocks *remoteLocks // nil for SQLite
 
@@ -154,8 +154,8 @@ func connect(url string, clock func() time.Time) (*Store, error) {
 	return s, nil
 }
 
-// Bus returns the bus to the other servers that use the database. Until the bus runs,
-// [Cached] does not cache on PostgreSQL.
+// Bus returns the message bus shared by all servers that use the database. On
+// PostgreSQL, [Cached] does not cache until the bus is running.
 func (s *Store) Bus() *bus.Bus { return s.bus }
 
 func dialectOf(url string) (dialect, error) {
@@ -246,8 +246,8 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 	return nil
 }
 
-// withPublish wraps fn so that its messages are sent when it commits. The caller
-// must call done with the transaction's outcome.
+// withPublish wraps fn so that the bus messages that it passes to [Tx.Publish] are sent
+// when the transaction commits. The caller must call done with the transaction's outcome.
 func (s *Store) withPublish(fn func(*Tx) error) (wrapped func(*Tx) error, done func(error)) {
 	if !s.bus.Shared() {
 		return fn, func(error) {}

@@ -247,7 +247,7 @@ func TestIsUniqueViolation(t *testing.T) {
 	})
 }
 
-func TestCloseWaitsAndLeavesOneFile(t *testing.T) {
+func TestCloseWaitsForTransactionsAndLeavesOnlyDatabaseFile(t *testing.T) {
 	for name, call := range map[string]func(*store.Store, context.Context, func(*store.Tx) error) error{
 		"Update": (*store.Store).Update, "View": (*store.Store).View,
 	} {
@@ -256,7 +256,7 @@ func TestCloseWaitsAndLeavesOneFile(t *testing.T) {
 			url := "sqlite:" + filepath.Join(dir, "state.db")
 			fsys := migrationFS(t, url, schemaV1)
 			synctest.Test(t, func(t *testing.T) {
-				s, err := store.OpenFiles(t.Context(), url, fsys)
+				s, err := store.OpenWithMigrations(t.Context(), url, fsys)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -10,8 +10,8 @@ import (
 const (
 	// maxSummaryAge limits how long a manual edit of the database can go unnoticed.
 	maxSummaryAge = 5 * time.Minute
-	// maxSummaryChanges limits the changes that are tracked for a summary that
-	// nobody reads. Beyond it, the summary is loaded again.
+	// maxSummaryChanges limits the changes that are tracked between two reads of a
+	// summary. If there are more, the next read reloads the whole summary.
 	maxSummaryChanges = 20_000
 	// maxKeysPerUpdate limits the keys passed to one call of a summary's update
 	// function.
@@ -21,7 +21,8 @@ const (
 // A Table is a table that a [Summary] can depend on.
 type Table string
 
-// Tables, with the key and the columns that [Tx.MarkChanged] must be called for.
+// Tables that summaries depend on. Each comment gives the key to pass to
+// [Tx.MarkChanged], followed by the columns whose changes require that call.
 const (
 	Nodes       Table = "nodes"       // node ID; name, hostname, labels, status, availability, online, deleted
 	Deployments Table = "deployments" // node ID; any column
@@ -52,9 +53,9 @@ func NewSummary[S any](
 // Read calls use with a summary that is at least as new as the snapshot of tx.
 // Calls of use are serialized. The function must not retain the summary or do I/O.
 //
-// A write transaction does not share the summary, nor does a server that may have
-// missed another server's change. They get the result of load, which may omit
-// what the caller does not need.
+// The cached summary is bypassed in a write transaction, and on a server that may
+// have missed another server's change. In those cases, Read passes use the result of
+// the load argument, which may omit what the caller does not need.
 func (def *Summary[S]) Read(tx *Tx, load func(*Tx) (S, error), use func(S)) error {
 	c := tx.cache
 	if c == nil || c.bus.Sync(tx.ctx) != nil {
@@ -181,7 +182,8 @@ func (c *cache) changedKeys(s *summaryState) map[Table][]string {
 func (c *cache) clearChanges(s *summaryState, version int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Iterating over a map takes time in proportion to its largest size so far.
+	// Build a new map instead of deleting entries, because iterating over a map takes
+	// time in proportion to its largest size so far.
 	remaining := map[change]int64{}
 	for ch, v := range s.changes {
 		if v > version {

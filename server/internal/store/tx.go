@@ -15,7 +15,8 @@ import (
 
 // Tx is a database transaction. It is valid only until the function that
 // received it returns. It has no Commit method and its methods take no context,
-// because group commit shares the underlying transaction between callers.
+// because the store may run the updates of several callers in one underlying
+// transaction (group commit).
 type Tx struct {
 	Now         time.Time // start time in UTC, truncated to the stored precision of milliseconds
 	callerCtx   context.Context
@@ -58,7 +59,7 @@ func (t *Tx) CallerContext() context.Context { return t.callerCtx }
 
 // Publish sends a message to the other servers if and when the transaction commits.
 // PostgreSQL commits such transactions one at a time, so prefer [bus.Bus.Publish]
-// for hints.
+// for messages that may safely be lost.
 //
 // If the commit returns an error but takes effect, [Tx.AfterCommit] callbacks do not
 // run, and this server receives the message too.

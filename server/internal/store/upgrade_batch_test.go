@@ -7,13 +7,13 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store/storetest"
 )
 
-func TestUpgradeKeepsProgressOfRunningBatch(t *testing.T) {
+func TestSchemaUpgradeKeepsProgressOfRunningBatch(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		const initial = "0001_schema.sql"
 		s := openWithMigrations(t, url, map[string]string{initial: productionMigrations(t)[initial]})
 		mustExec(t, s, `INSERT INTO batches VALUES ('bat_1', 'stop', '{}', '{}', 1, 1, 3, FALSE,
-			'running', 1, 1, 0, '', '', '')`) // set to ignore one of the three failures below
+			'running', 1, 1, 0, '', '', '')`) // ignored_failures is 1, so 2 of the 3 failures below count
 		for _, state := range []string{"", "queued", "succeeded", "failed", "expired", "lost"} {
 			mustExec(t, s, `INSERT INTO nodes (id, name, status, labels, created_at)
 				VALUES ($1, $1, 'active', '{}', 1)`, "node_"+state)

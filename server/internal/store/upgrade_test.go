@@ -85,7 +85,7 @@ func TestUpgradeNeedsSpaceForBackup(t *testing.T) {
 	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, schemaV2()))
+	s, err := store.OpenWithMigrations(t.Context(), url, migrationFS(t, url, schemaV2()))
 	if !store.IsDiskFull(err) || !strings.Contains(err.Error(), "back up before upgrade") {
 		if err == nil {
 			s.Close()
@@ -135,7 +135,7 @@ func TestOpenAfterInterruptedUpgrade(t *testing.T) {
 					}
 					crashCopy := filepath.Join(t.TempDir(), "state.db")
 					copyDatabase(t, path, crashCopy)
-					s, err := store.OpenFiles(t.Context(), "sqlite:"+crashCopy, valid)
+					s, err := store.OpenWithMigrations(t.Context(), "sqlite:"+crashCopy, valid)
 					if err != nil {
 						t.Fatalf("Open() after a kill following %q: %v", statement, err)
 					}
@@ -235,7 +235,7 @@ func TestOpenSharedDoesNotUpgrade(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
 		closeStore(t, openWithMigrations(t, url, schemaV1))
-		s, err := store.OpenSharedFiles(t.Context(), url, migrationFS(t, url, schemaV2()))
+		s, err := store.OpenSharedWithMigrations(t.Context(), url, migrationFS(t, url, schemaV2()))
 		if err == nil {
 			s.Close()
 		}
@@ -243,13 +243,15 @@ func TestOpenSharedDoesNotUpgrade(t *testing.T) {
 			t.Errorf("OpenShared() = %v, want an error about the older schema", err)
 		}
 		closeStore(t, openWithMigrations(t, url, schemaV1))
-		if s, err = store.OpenSharedFiles(t.Context(), url, migrationFS(t, url, schemaV1)); err != nil {
+		if s, err = store.OpenSharedWithMigrations(t.Context(), url, migrationFS(t, url, schemaV1)); err != nil {
 			t.Fatal(err)
 		}
 		closeStore(t, s)
 	})
 }
 
+// Apps in the initial schema have a single container and cannot be converted to
+// multi-service apps, so the upgrade fails while any exist.
 func TestUpgradeRefusesSingleContainerApps(t *testing.T) {
 	t.Parallel()
 	storetest.EachURL(t, func(t *testing.T, url string) {
@@ -258,7 +260,7 @@ func TestUpgradeRefusesSingleContainerApps(t *testing.T) {
 		mustExec(t, s, `INSERT INTO apps (id, name, spec, placement, created_at, updated_at)
 			VALUES ('app_1', 'web', '{}', '{}', 1, 1)`)
 		closeStore(t, s)
-		_, err := store.OpenFiles(t.Context(), url, migrationFS(t, url, productionMigrations(t)))
+		_, err := store.OpenWithMigrations(t.Context(), url, migrationFS(t, url, productionMigrations(t)))
 		if err == nil || !strings.Contains(err.Error(), "remove all apps and orphans with the previous version") {
 			t.Errorf("Open() = %v, want an error that explains how to upgrade", err)
 		}

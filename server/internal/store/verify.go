@@ -27,7 +27,9 @@ func (s *Store) verifySchema(ctx context.Context, files fs.FS) error {
 	if err := s.QueryRow(ctx, `SELECT COUNT(*) FROM migrations`).Scan(&applied); err != nil {
 		return fmt.Errorf("read schema version: %w", err)
 	}
-	if applied > len(known) { // compatible migrations have added to the schema
+	if applied > len(known) {
+		// A newer server has applied backward-compatible migrations. Ignore what
+		// they added to the schema.
 		want := strings.SplitAfter(string(golden), "\n")
 		got = strings.Join(slices.DeleteFunc(strings.SplitAfter(got, "\n"), func(line string) bool {
 			return !slices.Contains(want, line)

@@ -23,14 +23,15 @@ func TestUploadLeavesDiskSpaceForTheDatabase(t *testing.T) {
 	fleet.Reconfigure(func(c *wiring.Config) { c.TransferStorage = blob.DirBucket(dir) })
 	f := fixture{fleet, t, fleet.Join(t, "one")}
 
-	// Only this thread sees the mount. It is never unlocked, so it exits with the test.
+	// Only this OS thread sees the mount. The thread is never unlocked, so Go
+	// terminates it when the test ends.
 	runtime.LockOSThread()
 	f.check(syscall.Unshare(syscall.CLONE_NEWNS))
 	f.check(syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
 	f.check(syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=256m"))
 	defer syscall.Unmount(dir, 0)
 
-	u := f.expect(transfer.Export, content)
+	u := f.createUpload(transfer.Export, content)
 	servertest.WantCode(t, "nearly full disk", f.put(f.node, u, 0, content[:chunkSize], false), api.StorageFull)
 	f.check(syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_REMOUNT, "size=260m"))
 	f.check(f.put(f.node, u, 0, content[:chunkSize], false))

@@ -93,8 +93,9 @@ func (s *Service) OpenExport(ctx context.Context, id string) (Content, error) {
 	return Content{io.NewSectionReader(chunks, 0, r.SizeBytes), r.SHA256, cmp.Or(r.fileName, id+".dump")}, nil
 }
 
-// readChunk returns the ciphertext of chunk i. A copy may move from its staging
-// file to backup storage at any time.
+// readChunk returns the ciphertext of chunk i. The content of a [Copy] transfer may
+// move from its staging file to backup storage at any time, so if the staging file
+// is missing or corrupt, readChunk tries backup storage.
 func (s *Service) readChunk(ctx context.Context, r record, i int64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

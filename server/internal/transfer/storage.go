@@ -19,8 +19,9 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// A copy in backup storage consists of copies/ID.data and copies/ID.manifest. The
-// manifest is written last and deleted first.
+// A copy is the off-node copy of a database or volume backup. In backup storage, it
+// consists of copies/ID.data and copies/ID.manifest. The manifest is written last and
+// deleted first.
 const (
 	copiesDir       = "copies"
 	manifestSuffix  = ".manifest"
@@ -75,7 +76,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// isDue matches the transfers that need work at time $1.
+// isDue is an SQL condition that matches the transfers that must be removed or moved
+// to backup storage at time $1.
 const isDue = `retry_at <= $1 AND (deleted OR expires_at BETWEEN 1 AND $1 OR expires_at = 0 AND NOT in_storage)`
 
 // Sweep removes deleted and expired transfers and moves retained copies to backup
@@ -180,7 +182,8 @@ func (s *Service) moveToStorage(ctx context.Context, r record) error {
 	if err != nil {
 		return err
 	}
-	return s.cfg.Staging.DeleteAll(ctx, r.ID) // after a crash, it is removed with the copy
+	// If the server crashes here, the staging file remains until the copy is removed.
+	return s.cfg.Staging.DeleteAll(ctx, r.ID)
 }
 
 // remove removes a deleted or expired transfer, unless an export still reads its
@@ -232,7 +235,7 @@ var ErrUnreadableManifest = errors.New("skipped a copy with an unreadable manife
 func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []string, err error) {
 	// Read the records before and after listing, so that a copy that is stored or
 	// deleted meanwhile is not reported.
-	before, err := allRecords(ctx, s.cfg.Store)
+	before, err := copyRecords(ctx, s.cfg.Store)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -240,7 +243,7 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 	if err != nil {
 		return nil, nil, s.storageError(err)
 	}
-	after, err := allRecords(ctx, s.cfg.Store)
+	after, err := copyRecords(ctx, s.cfg.Store)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -253,7 +256,7 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 		}
 		found, err := s.readManifest(ctx, name, size)
 		switch {
-		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt): // not this fleet's, or deleted
+		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt): // another fleet's copy, or a deleted one
 		case err != nil: // for example, a lifecycle rule has archived it
 			skipped = fmt.Errorf("%w (%s): %w", ErrUnreadableManifest, name, err)
 		case found.ID == id && sizes[dataName(id)] == agechunk.CiphertextSize(found.manifest.SizeBytes):
@@ -286,7 +289,7 @@ func Usage(tx *store.Tx) (staged, stored int64, err error) {
 func CheckStorage(
 	ctx context.Context, st *store.Store, storage blob.Bucket,
 ) (total int, missing []string, err error) {
-	before, err := allRecords(ctx, st)
+	before, err := copyRecords(ctx, st)
 	for _, r := range before {
 		if r.Stored && !r.deleted {
 			total++
@@ -299,11 +302,11 @@ func CheckStorage(
 	if err != nil {
 		return total, nil, err
 	}
-	after, err := allRecords(ctx, st)
+	after, err := copyRecords(ctx, st)
 	return total, findMissing(before, after, sizes), err
 }
 
-func allRecords(ctx context.Context, st *store.Store) (byID map[string]record, err error) {
+func copyRecords(ctx context.Context, st *store.Store) (byID map[string]record, err error) {
 	err = st.View(ctx, func(tx *store.Tx) error {
 		records, err := list(tx, `WHERE purpose = $1`, Copy)
 		byID = make(map[string]record, len(records))

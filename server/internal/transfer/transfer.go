@@ -3,8 +3,8 @@
 //
 // Each transfer is encrypted with its own key, which is in the vault. Its chunks
 // are appended to a staging file in the server's storage. A transfer expires after
-// [api.TransferTTL], unless it is a copy that is retained, which moves to backup
-// storage.
+// [api.TransferTTL]. The exception is a backup copy on which [Service.Retain] was
+// called: it does not expire and is moved to backup storage.
 package transfer
 
 import (
@@ -27,7 +27,8 @@ import (
 // DefaultMaxSize is the default size limit of a transfer, in bytes.
 const DefaultMaxSize = 256 << 30
 
-// StoredTopic is nudged after each attempt to move a copy to backup storage.
+// StoredTopic is the [nudge.Hub] topic that is notified after each attempt to move a
+// backup copy to backup storage.
 const StoredTopic = "transfer-stored"
 
 // Purpose determines who may write and read a transfer.
@@ -77,14 +78,14 @@ type Info struct {
 type record struct {
 	Info
 	uploader         string // node ID
-	contentID        string // transfer that owns the content and the key
+	contentID        string // ID of the transfer that owns the content and key; see Service.Export
 	fileName         string
 	wantSize         int64
 	wantSHA256       string
 	ciphertextSHA256 string
 	hashState        hashState
 	metadata         string // base64
-	downloadedBy     string
+	downloadedBy     string // ID of the operator token of the last audited download
 	deleted          bool
 }
 
@@ -186,8 +187,9 @@ type Expected struct {
 	FileName  string // suggested to browsers that download an export
 }
 
-// Expect lets a node upload one file, and returns the instructions for its
-// command. It returns [api.TooLarge] if the file exceeds the size limit.
+// Expect creates a transfer to which a node may upload one file. It returns the
+// transfer ID and public encryption key to include in the node's upload command, or
+// [api.TooLarge] if the file exceeds the size limit.
 func (s *Service) Expect(tx *store.Tx, e Expected) (api.Upload, error) {
 	if e.SizeBytes > s.cfg.MaxSize {
 		return api.Upload{}, s.tooLarge()
@@ -227,7 +229,8 @@ func (s *Service) Download(tx *store.Tx, id string, purpose Purpose) (api.Downlo
 }
 
 // Grant lets a node download an import or a copy for [api.TransferTTL], and returns
-// its key. Call it when the node acknowledges the command that needs the file.
+// the file's decryption key. Call it when the node acknowledges the command that needs
+// the file.
 func (s *Service) Grant(tx *store.Tx, id, nodeID string) (key string, err error) {
 	r, err := find(tx, id)
 	if err != nil {
@@ -247,9 +250,10 @@ func (s *Service) Grant(tx *store.Tx, id, nodeID string) (key string, err error)
 	return string(text), err
 }
 
-// Retain stops a complete copy from expiring. It is moved to backup storage in the
-// background, with retries, and can be used meanwhile; see [Info.Stored]. metadata
-// is stored with it, encrypted, for [Service.Scan]. Retain is idempotent.
+// Retain stops a complete backup copy from expiring. The copy is moved to backup
+// storage in the background, with retries, and can be used meanwhile; see
+// [Info.Stored]. metadata is encrypted and stored with the copy, so that
+// [Service.Scan] can return it. Retain is idempotent.
 func (s *Service) Retain(tx *store.Tx, id string, metadata []byte) error {
 	if r, err := findComplete(tx, id, Copy); err != nil || r.Retained {
 		return err
@@ -273,7 +277,7 @@ func (s *Service) Export(tx *store.Tx, copyID, fileName string) (api.Transfer, e
 }
 
 // Delete deletes a transfer, if it exists. Its content is removed in the
-// background; for a retained copy, not while the fleet is paused.
+// background. The content of a retained copy is not removed while the fleet is paused.
 func (s *Service) Delete(tx *store.Tx, id string) error {
 	tx.AfterCommit(s.notify)
 	if _, err := tx.Exec(`UPDATE transfers SET deleted = TRUE WHERE id = $1`, id); err != nil {

@@ -56,7 +56,8 @@ func (f fixture) update(fn func(*store.Tx) error) error { return f.Store.Update(
 
 func (f fixture) sweep() { f.t.Helper(); f.check(f.Transfers.Sweep(f.t.Context())) }
 
-func (f fixture) expect(purpose transfer.Purpose, data []byte) (u api.Upload) {
+// createUpload creates a transfer to which the node may upload data.
+func (f fixture) createUpload(purpose transfer.Purpose, data []byte) (u api.Upload) {
 	f.t.Helper()
 	f.check(f.update(func(tx *store.Tx) (err error) {
 		u, err = f.Transfers.Expect(tx, transfer.Expected{
@@ -79,12 +80,13 @@ func (f fixture) put(from *servertest.Agent, u api.Upload, offset int, chunk []b
 // upload sends content from the node and returns the transfer's ID.
 func (f fixture) upload(purpose transfer.Purpose) string {
 	f.t.Helper()
-	u := f.expect(purpose, content)
+	u := f.createUpload(purpose, content)
 	f.check(f.put(f.node, u, 0, content[:chunkSize], false))
 	f.check(f.put(f.node, u, chunkSize, content[chunkSize:], true))
 	return u.TransferID
 }
 
+// retainCopy uploads a backup copy, stops it from expiring and returns its ID.
 func (f fixture) retainCopy() string {
 	f.t.Helper()
 	id := f.upload(transfer.Copy)
@@ -199,7 +201,7 @@ func TestOperatorUploadResumesAfterCrash(t *testing.T) {
 
 func TestUploadAcceptsOnlyTheExpectedContentOnce(t *testing.T) {
 	run(t, func(t *testing.T, f fixture) {
-		u, first, rest := f.expect(transfer.Export, content), content[:chunkSize], content[chunkSize:]
+		u, first, rest := f.createUpload(transfer.Export, content), content[:chunkSize], content[chunkSize:]
 		want := func(what string, err error, code api.Code) { t.Helper(); servertest.WantCode(t, what, err, code) }
 		want("gap", f.put(f.node, u, chunkSize, rest, true), api.Conflict)
 		want("negative offset", f.put(f.node, u, -1, first, false), api.Conflict)
@@ -207,7 +209,7 @@ func TestUploadAcceptsOnlyTheExpectedContentOnce(t *testing.T) {
 		want("long chunk", f.put(f.node, u, 0, content, true), api.TooLarge)
 		want("empty file", f.put(f.node, u, 0, nil, true), api.Invalid)
 		want("short file", f.put(f.node, u, 0, first, true), api.Invalid)
-		wrongKey := api.Upload{TransferID: u.TransferID, Recipient: f.expect(transfer.Copy, content).Recipient}
+		wrongKey := api.Upload{TransferID: u.TransferID, Recipient: f.createUpload(transfer.Copy, content).Recipient}
 		want("wrong key", f.put(f.node, wrongKey, 0, first, false), api.Invalid)
 
 		var wg sync.WaitGroup
@@ -258,7 +260,7 @@ func TestAccessIsLimitedToNodeAndPurpose(t *testing.T) {
 		denied := func(what string) func(any, error) {
 			return func(_ any, err error) { t.Helper(); servertest.WantCode(t, what, err, api.NotFound) }
 		}
-		u := f.expect(transfer.Export, content)
+		u := f.createUpload(transfer.Export, content)
 		pending := api.TransferRequest{ID: u.TransferID}
 		denied("other node writes")(nil, f.put(other, u, 0, content[:chunkSize], false))
 		denied("other node reads progress")(f.Transfers.GetUpload(other.Context(t.Context()), pending))
@@ -286,7 +288,7 @@ func TestAccessIsLimitedToNodeAndPurpose(t *testing.T) {
 func TestTransfersExpireUnlessRetained(t *testing.T) {
 	run(t, func(t *testing.T, f fixture) {
 		export, retained := f.upload(transfer.Export), f.retainCopy()
-		f.check(f.put(f.node, f.expect(transfer.Copy, content), 0, content[:chunkSize], false))
+		f.check(f.put(f.node, f.createUpload(transfer.Copy, content), 0, content[:chunkSize], false))
 		f.Clock.Advance(api.TransferTTL - time.Second)
 		f.sweep()
 		f.wantFiles(2, 2)
@@ -303,7 +305,9 @@ func TestTransfersExpireUnlessRetained(t *testing.T) {
 	})
 }
 
-func TestCopyIsDeletedAfterExportsAndPause(t *testing.T) {
+// The files of a deleted backup copy remain until its exports have expired and the
+// fleet is no longer paused.
+func TestCopyDeletionWaitsForExportsAndFleetResume(t *testing.T) {
 	run(t, func(t *testing.T, f fixture) {
 		id := f.retainCopy()
 		f.sweep()
@@ -379,7 +383,7 @@ func TestStorageFailureIsReportedAndRetried(t *testing.T) {
 func TestLostOrCorruptContent(t *testing.T) {
 	run(t, func(t *testing.T, f fixture) {
 		staging := func(id string) string { return filepath.Join(f.Config.TransferStorage.String(), id) }
-		u := f.expect(transfer.Copy, content)
+		u := f.createUpload(transfer.Copy, content)
 		f.check(f.put(f.node, u, 0, content[:chunkSize], false))
 		f.check(os.Remove(staging(u.TransferID)))
 		servertest.WantCode(t, "append", f.put(f.node, u, chunkSize, content[chunkSize:], true), api.InvalidState)
@@ -443,7 +447,7 @@ func TestServersShareTransfers(t *testing.T) {
 		return errA, errB
 	}
 	// A retry reaches one server while the other is still storing the chunk.
-	u := a.expect(transfer.Copy, content)
+	u := a.createUpload(transfer.Copy, content)
 	errA, errB := onBoth(func(f fixture) error { return f.put(node, u, 0, content[:chunkSize], false) })
 	if errA != nil && errB != nil || !errors.Is(errors.Join(errA, errB), api.Conflict) {
 		t.Fatalf("the same chunk on both servers = %v and %v, want one conflict", errA, errB)

@@ -31,7 +31,8 @@ func (s *Service) Create(ctx context.Context, _ api.CreateTransferRequest) (api.
 	return r.Transfer, err
 }
 
-// findForOperator is like find, but hides copies, which operators manage as backups.
+// findForOperator is like find, but returns [api.NotFound] for the off-node copy of a
+// backup, because operators manage those through the backup API.
 func findForOperator(tx *store.Tx, id string) (record, error) {
 	r, err := find(tx, id)
 	if err == nil && r.Purpose == Copy {
@@ -135,8 +136,8 @@ func incompleteBody(cause error) error {
 		"request body is incomplete; get the transfer and continue from its size_bytes").WithCause(cause)
 }
 
-// withFileLock runs fn under the lock on a transfer's staging file. It is never held
-// while reading a request, so a stalled client cannot block its own retry.
+// withFileLock runs fn under the lock on a transfer's staging file. The lock is
+// never held while reading a request, so a stalled client cannot block its own retry.
 func (s *Service) withFileLock(ctx context.Context, id string, fn func(context.Context) error) error {
 	// Without LockNoCancel, a commit could outlast the lock.
 	return s.cfg.Store.WithLock(ctx, "transfer file "+id, store.LockExclusive|store.LockNoCancel, fn)
@@ -153,8 +154,8 @@ func (s *Service) appendChunk(
 	return t, err
 }
 
-// storeChunk encrypts and stores a chunk. It is durable before the database records
-// the new size, so a crash leaves at most one unrecorded chunk, which the retry
+// storeChunk encrypts and stores a chunk. The chunk is on disk before the database
+// records the new size, so a crash leaves at most one unrecorded chunk, which the retry
 // overwrites.
 func (s *Service) storeChunk(
 	ctx context.Context, uploader string, req api.PutTransferRequest, chunk []byte,
@@ -225,9 +226,9 @@ func (s *Service) checkChunk(r record, req api.PutTransferRequest, size int64) e
 	return nil
 }
 
-// hashState holds the SHA-256 states of an incomplete upload, so that completing it
-// does not require reading it again. Chunks are whole SHA-256 blocks, so the state
-// buffers no plaintext.
+// hashState holds the SHA-256 states of an incomplete upload, so that the final digests
+// can be computed without rereading the file. The chunk size is a multiple of the SHA-256
+// block size, so the saved state never contains buffered plaintext.
 type hashState struct {
 	Plaintext  []byte `json:"plaintext,omitempty"`
 	Ciphertext []byte `json:"ciphertext,omitempty"`

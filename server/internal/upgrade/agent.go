@@ -73,13 +73,14 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 	if err != nil {
 		return nil, err
 	}
-	n.AgentVersion = cmp.Or(normalize(caller.Version), n.AgentVersion)
+	n.AgentVersion = cmp.Or(normalizeVersion(caller.Version), n.AgentVersion)
 	if _, session := s.cfg.Nodes.Hello(n.ID); session != caller.Session {
 		n.Hello = nil // the system information is from an earlier agent process
 	}
 	if reason := t.withdrawReason(n); reason != "" {
 		return nil, s.skipAndOfferSlot(tx, r, n.request, reason)
 	}
+	// A completed rollout starts no more batches, so enforce max_parallel here.
 	if !n.request.delivered && r.State == api.RolloutCompleted {
 		if free, err := freeSlots(tx, r); err != nil || free == 0 {
 			return nil, err
@@ -87,7 +88,7 @@ func (s *Service) deliver(tx *store.Tx, caller auth.Caller) (*api.DesiredVersion
 	}
 	if !n.request.delivered {
 		marked, err := tx.ExecAffected(`UPDATE node_upgrades SET delivered = TRUE, updated_at = $5`+whereUnchanged,
-			n.request.key(tx.Now.UnixMilli())...)
+			n.request.whereArgs(tx.Now.UnixMilli())...)
 		if err != nil || !marked {
 			return nil, err
 		}
@@ -116,7 +117,7 @@ func (s *Service) Report(ctx context.Context, report api.UpgradeReport) (api.Upg
 			return err
 		}
 		state, message := report.State, api.Truncate(report.Message, maxMessageBytes)
-		if running := normalize(report.RunningVersion); state == api.UpgradeSucceeded && running != req.version {
+		if running := normalizeVersion(report.RunningVersion); state == api.UpgradeSucceeded && running != req.version {
 			state = api.UpgradeFailed
 			message = fmt.Sprintf("the agent reported success, but runs version %q", api.Truncate(running, 64))
 		}
@@ -124,7 +125,7 @@ func (s *Service) Report(ctx context.Context, report api.UpgradeReport) (api.Upg
 			return nil
 		}
 		if !req.delivered { // a server restore cleared the flag
-			if _, err := tx.Exec(`UPDATE node_upgrades SET delivered = TRUE`+whereUnchanged, req.key()...); err != nil {
+			if _, err := tx.Exec(`UPDATE node_upgrades SET delivered = TRUE`+whereUnchanged, req.whereArgs()...); err != nil {
 				return fmt.Errorf("update upgrade request: %w", err)
 			}
 			req.delivered = true
@@ -135,8 +136,9 @@ func (s *Service) Report(ctx context.Context, report api.UpgradeReport) (api.Upg
 }
 
 // supersedes reports whether a reported state replaces the stored one. Progress may
-// go backward when the agent restarts. A failure can be the server's own timeout,
-// so the agent's late outcome replaces it. A rollback is final.
+// go backward when the agent restarts. A stored failure may only mean that the
+// server timed out waiting, so an outcome that the agent reports later replaces it.
+// A rollback is final.
 func supersedes(reported, stored api.UpgradeState) bool {
 	switch reported {
 	case api.UpgradeDownloading, api.UpgradeWaiting, api.UpgradeTrial:

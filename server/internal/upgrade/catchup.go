@@ -9,13 +9,14 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// A completed rollout has no batches, but still has requests for the nodes that were
-// offline. The server applies max_parallel to those requests when agents fetch them:
-// there are max_parallel slots, and each upgrade in progress occupies one.
+// This file handles nodes that were offline during an agent upgrade and catch up later.
+// A completed rollout starts no more batches, but those nodes still have pending upgrade
+// requests. The server enforces max_parallel when agents fetch the requests: there are
+// max_parallel slots, and each upgrade in progress occupies one.
 
-// freeSlots returns how many more nodes may begin the upgrade of r, which has completed.
+// freeSlots returns how many more nodes of the completed rollout r may begin upgrading.
 func freeSlots(tx *store.Tx, r rollout.Rollout) (int, error) {
-	if err := r.Save(tx); err != nil { // so that concurrent fetches cannot take the same slot
+	if err := r.Save(tx); err != nil { // locks r's row, so concurrent fetches cannot take the same slot
 		return 0, err
 	}
 	var busy int

@@ -35,8 +35,9 @@ func (d Driver) Start(tx *store.Tx, r rollout.Rollout, nodeIDs []string) (member
 		case n.Presence == api.Offline:
 			m.State = api.RolloutNodeOffline
 		case n.Presence == api.PresenceUnknown, n.busy():
-			// If nodes counted as offline just after a server restart, the rollout
-			// would complete, and failures could no longer pause it.
+			// Leave the node pending. Presence is unknown just after a server restart.
+			// If such nodes counted as offline, the rollout would complete without
+			// them, and their failures could no longer pause it.
 			continue
 		default:
 			if m.TaskID, err = d.s.issue(tx, r, id); err != nil {

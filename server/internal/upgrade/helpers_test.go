@@ -112,7 +112,7 @@ func (f *fixture) tick() {
 	f.check(errors.Join(f.Upgrades.Sweep(f.ctx), f.Controller.Reconcile(f.ctx), f.Upgrades.Sweep(f.ctx)))
 }
 
-// elapse lets time pass while the server runs.
+// elapse advances the clock by d, calling tick often enough that nodes stay online.
 func (f *fixture) elapse(d time.Duration) {
 	f.t.Helper()
 	for step := f.Presence.OfflineAfter() - time.Second; d > 0; d -= step {
@@ -145,7 +145,7 @@ func (f *fixture) restore() {
 	f.restart()
 }
 
-func request(version, nodes string) api.UpgradeAgentsRequest {
+func upgradeRequest(version, nodes string) api.UpgradeAgentsRequest {
 	return api.UpgradeAgentsRequest{
 		Version: version, Rollout: oneByOne,
 		NodeSelector: api.NodeSelector{Nodes: strings.Fields(nodes), AllNodes: nodes == ""},
@@ -155,7 +155,7 @@ func request(version, nodes string) api.UpgradeAgentsRequest {
 // upgrade starts an upgrade of the given nodes, or of all, and returns its ID.
 func (f *fixture) upgrade(version, nodes string) string {
 	f.t.Helper()
-	res, err := f.Upgrades.Upgrade(f.ctx, request(version, nodes))
+	res, err := f.Upgrades.Upgrade(f.ctx, upgradeRequest(version, nodes))
 	f.check(err)
 	if res.Rollout == nil {
 		f.t.Fatalf("Upgrade() = %+v, want a rollout", res)
@@ -171,8 +171,9 @@ func (f *fixture) fetch(name string) (document api.UpgradeDocument) {
 	return document
 }
 
-// begin fetches a node's request, which must be for version, and returns its ID.
-func (f *fixture) begin(name, version string) string {
+// beginUpgrade fetches a node's upgrade request, checks that it is for version, and
+// returns the request's ID.
+func (f *fixture) beginUpgrade(name, version string) string {
 	f.t.Helper()
 	desired := f.fetch(name).Desired
 	if desired == nil || desired.Version != version {
@@ -195,16 +196,17 @@ func (f *fixture) report(name, id string, state api.UpgradeState, message string
 	f.tick()
 }
 
-// succeed carries out a node's request, which must be for version.
-func (f *fixture) succeed(name, version string) (id string) {
+// completeUpgrade is like beginUpgrade, but also switches the node to version and
+// reports success.
+func (f *fixture) completeUpgrade(name, version string) (id string) {
 	f.t.Helper()
-	id = f.begin(name, version)
+	id = f.beginUpgrade(name, version)
 	f.agents[name].version = version
 	f.report(name, id, api.UpgradeSucceeded, "")
 	return id
 }
 
-func (f *fixture) nodes(id string) []api.RolloutNode {
+func (f *fixture) rolloutNodes(id string) []api.RolloutNode {
 	f.t.Helper()
 	page, err := f.Controller.ListRolloutNodes(f.ctx, api.ListRolloutNodesRequest{Rollout: id})
 	f.check(err)
@@ -212,13 +214,14 @@ func (f *fixture) nodes(id string) []api.RolloutNode {
 	return page.Items
 }
 
-// want checks the state of a rollout and its nodes, given as "running a=updating".
-func (f *fixture) want(id, want string) {
+// wantRollout checks the state of a rollout and its nodes. want has the form
+// "STATE NODE=STATE...", such as "running a=updating b=pending".
+func (f *fixture) wantRollout(id, want string) {
 	f.t.Helper()
 	r, err := f.Controller.GetRollout(f.ctx, api.RolloutRequest{Rollout: id})
 	f.check(err)
 	got := string(r.State)
-	for _, n := range f.nodes(id) {
+	for _, n := range f.rolloutNodes(id) {
 		got += fmt.Sprintf(" %s=%s", n.Node, n.State)
 	}
 	if got != want {
@@ -233,6 +236,6 @@ func (f *fixture) wantUpgrade(name string, state api.UpgradeState, message strin
 	}
 }
 
-func resume(id string) api.ResumeRolloutRequest {
+func resumeRequest(id string) api.ResumeRolloutRequest {
 	return api.ResumeRolloutRequest{ChangeRolloutRequest: api.ChangeRolloutRequest{Rollout: id}}
 }

@@ -105,7 +105,7 @@ func (s *Service) newNodeInfo(stored api.Node, req request, now time.Time) nodeI
 	case stored.LastSeenAt == nil:
 		n.Presence = api.Offline
 	}
-	n.AgentVersion = normalize(n.AgentVersion)
+	n.AgentVersion = normalizeVersion(n.AgentVersion)
 	return n
 }
 

@@ -26,8 +26,8 @@ type target struct {
 	params
 }
 
-// normalize returns an agent's version without a leading "v".
-func normalize(version string) string { return strings.TrimPrefix(version, "v") }
+// normalizeVersion returns an agent's version without a leading "v".
+func normalizeVersion(version string) string { return strings.TrimPrefix(version, "v") }
 
 // isDowngradeFrom reports whether version is newer than the target. A version that
 // is not semantic, such as that of a development build, is older than any other.
@@ -84,11 +84,11 @@ func (t target) upToDate(n nodeInfo) bool {
 type plan struct {
 	target
 	selected []nodeInfo
-	first    []string // can start immediately
-	last     []string // would be slow to start, so they should not be in the first batch
+	first    []string // nodes that can start upgrading immediately
+	last     []string // nodes that may be slow to start and should not be in the first batch
 	offline  []string
 	skipped  []api.RolloutNode
-	current  int // already up to date
+	current  int // number of nodes that are already up to date
 }
 
 func newPlan(t target, nodes []nodeInfo) plan {

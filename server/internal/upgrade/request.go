@@ -71,17 +71,18 @@ func (s *Service) issue(tx *store.Tx, r rollout.Rollout, nodeID string) (string,
 }
 
 // whereUnchanged is an SQL clause that matches a request only if it has not changed
-// since it was read. [request.key] returns the clause's parameters.
+// since it was read. [request.whereArgs] returns the clause's parameters.
 const whereUnchanged = ` WHERE node_id = $1 AND request_id = $2 AND state = $3 AND delivered = $4`
 
-func (r request) key(more ...any) []any {
+// whereArgs returns the parameters of whereUnchanged, followed by more.
+func (r request) whereArgs(more ...any) []any {
 	return append([]any{r.nodeID, r.id, r.state, r.delivered}, more...)
 }
 
 // withdraw deletes a request, unless it has changed since it was read, and reports
 // whether it did so. The caller updates the rollout.
 func (s *Service) withdraw(tx *store.Tx, req request, reason string) (bool, error) {
-	deleted, err := tx.ExecAffected(`DELETE FROM node_upgrades`+whereUnchanged, req.key()...)
+	deleted, err := tx.ExecAffected(`DELETE FROM node_upgrades`+whereUnchanged, req.whereArgs()...)
 	if err != nil {
 		return false, fmt.Errorf("withdraw upgrade request: %w", err)
 	}
@@ -112,7 +113,7 @@ func (s *Service) skipUndelivered(tx *store.Tx, r rollout.Rollout, reason string
 // since it was read. It passes an outcome on to the rollout.
 func (s *Service) setState(tx *store.Tx, req request, state api.UpgradeState, message string) error {
 	stored, err := tx.ExecAffected(`UPDATE node_upgrades SET state = $5, message = $6, updated_at = $7`+whereUnchanged,
-		req.key(state, message, tx.Now.UnixMilli())...)
+		req.whereArgs(state, message, tx.Now.UnixMilli())...)
 	if err != nil {
 		return fmt.Errorf("update upgrade request: %w", err)
 	}
@@ -140,9 +141,10 @@ func (s *Service) setState(tx *store.Tx, req request, state api.UpgradeState, me
 	return s.offerSlots(tx, req.rolloutID)
 }
 
-// stopCatchUpIfFailing skips the offline nodes of a completed rollout if more nodes
-// have rolled back since it completed than still run its version. A completed
-// rollout cannot pause, so nothing else would keep a bad release from those nodes.
+// stopCatchUpIfFailing skips the offline nodes of a completed rollout if the nodes
+// that have rolled back since it completed outnumber those that still run its
+// version. A completed rollout cannot pause, so the offline nodes would otherwise
+// install the bad release when they reconnect.
 func (s *Service) stopCatchUpIfFailing(tx *store.Tx, rolloutID string) error {
 	r, err := rollout.Get(tx, rolloutID)
 	if err != nil || r.State != api.RolloutCompleted {

@@ -10,17 +10,17 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// ResetAfterRestore discards the progress that a restored database records, so that
-// an operator can cancel any unfinished upgrade request. It also makes every agent
-// fetch its request again, so that agents drop requests that the server has no record
-// of.
+// ResetAfterRestore resets the unfinished agent upgrade requests in a restored
+// database to pending, so that an operator can cancel any of them. It also makes every
+// agent fetch its upgrade request again, so that agents drop requests that the server
+// has no record of.
 func ResetAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		UPDATE node_upgrades AS u SET state = 'pending', message = '', delivered = FALSE WHERE ` + isUnfinished)
 	if err != nil {
 		return fmt.Errorf("reset upgrade requests: %w", err)
 	}
-	_, err = node.Upgrade.BumpCursors(tx, `TRUE`)
+	_, err = node.Upgrade.BumpCursorsWhere(tx, `TRUE`)
 	return err
 }
 
@@ -31,7 +31,7 @@ func (s *Service) FleetResumed(tx *store.Tx) error {
 	if _, err := tx.Exec(`UPDATE node_upgrades AS u SET updated_at = $1 WHERE `+held, tx.Now.UnixMilli()); err != nil {
 		return fmt.Errorf("resume upgrade requests: %w", err)
 	}
-	ids, err := node.Upgrade.BumpCursors(tx, `id IN (SELECT node_id FROM node_upgrades u WHERE `+held+`)`)
+	ids, err := node.Upgrade.BumpCursorsWhere(tx, `id IN (SELECT node_id FROM node_upgrades u WHERE `+held+`)`)
 	tx.AfterCommit(func() {
 		for _, id := range ids {
 			s.cfg.Hub.Nudge(id)
@@ -40,7 +40,8 @@ func (s *Service) FleetResumed(tx *store.Tx) error {
 	return err
 }
 
-// Differences lists the active nodes that an upgrade has yet to move to its version.
+// Differences lists the active nodes whose agent does not yet run the version that an
+// upgrade rollout is going to install on them.
 func (s *Service) Differences(tx *store.Tx) (items []api.Difference, err error) {
 	rollouts, err := rollout.Select(tx, api.RolloutOfAgent,
 		hasWork+` OR id IN (SELECT rollout_id FROM node_upgrades u WHERE `+isUnfinished+`)`)
@@ -63,7 +64,7 @@ func (s *Service) Differences(tx *store.Tx) (items []api.Difference, err error) 
 		}
 		for _, n := range nodes {
 			m, ok := members[n.ID]
-			planned := ok && (r.Open() && remaining(m) ||
+			planned := ok && (r.Open() && mayStillUpgrade(m) ||
 				r.State == api.RolloutCompleted && m.State == api.RolloutNodeOffline)
 			requested := n.request.unfinished() && n.request.rolloutID == r.ID
 			if listed[n.ID] || !planned && !requested {

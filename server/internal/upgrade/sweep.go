@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// silenceTimeout is how long a node with a request may be out of contact. It leaves
-	// time for the node to roll back a version that cannot connect, and to report that.
+	// silenceTimeout is how long a node with an upgrade request may be out of contact.
+	// It leaves time for the node to roll back a version that cannot connect, and to
+	// report the rollback.
 	silenceTimeout = 15 * time.Minute
 	// progressTimeout is how long a connected node may report no progress.
 	progressTimeout = 3 * time.Hour
@@ -165,8 +166,9 @@ func (s *Service) timeoutReason(n nodeInfo, r rollout.Rollout, now time.Time) st
 	return ""
 }
 
-// offlineCandidates returns the nodes that r lists as offline and that have no
-// request. While r is running or paused, it omits the nodes that are still offline.
+// offlineCandidates returns the IDs of the nodes that r lists as offline and for which
+// it has issued no upgrade request. While r is running or paused, the nodes that are
+// still offline are omitted.
 func (s *Service) offlineCandidates(tx *store.Tx, r rollout.Rollout) (ids []string, err error) {
 	rows, err := tx.Query(`
 		SELECT n.id, n.online OR n.status <> 'active' FROM rollout_nodes m JOIN nodes n ON n.id = m.node_id

@@ -45,7 +45,7 @@ type Service struct {
 	cfg Config
 
 	mu            sync.Mutex
-	upgradeChecks map[string]upgradeCheck // latest of each outdated agent, by node ID
+	upgradeChecks map[string]upgradeCheck // by node ID; see [upgradeCheck]
 }
 
 // New returns a Service.
@@ -112,8 +112,9 @@ func (s *Service) plan(tx *store.Tx, req api.UpgradeAgentsRequest) (p plan, err 
 	return p, nil
 }
 
-// refreshPlan updates a plan from an earlier transaction for the nodes whose requests
-// have changed since. The rollout rechecks everything else when it starts a node.
+// refreshPlan updates a plan that was computed in an earlier transaction. It reloads
+// only the nodes whose upgrade requests have changed since then. The rollout rechecks
+// everything else when it starts to upgrade a node.
 func (s *Service) refreshPlan(tx *store.Tx, p plan) (plan, error) {
 	// Acquire keeps the release from being deleted before the rollout exists.
 	binaries, err := release.Acquire(tx, p.version)
@@ -170,7 +171,7 @@ func (s *Service) takeOver(tx *store.Tx, p plan) error {
 		var taken []string
 		for _, n := range p.selected {
 			// A finished rollout keeps its failures as a record.
-			if m, ok := members[n.ID]; ok && remaining(m) && (r.Open() || m.State != api.RolloutNodeFailed) {
+			if m, ok := members[n.ID]; ok && mayStillUpgrade(m) && (r.Open() || m.State != api.RolloutNodeFailed) {
 				taken = append(taken, n.ID)
 				delete(members, n.ID)
 			}
@@ -178,7 +179,7 @@ func (s *Service) takeOver(tx *store.Tx, p plan) error {
 		if err := r.Skip(tx, reason, taken...); err != nil {
 			return err
 		}
-		if r.Open() && len(taken) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(members)), remaining) {
+		if r.Open() && len(taken) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(members)), mayStillUpgrade) {
 			if err := r.SetState(tx, api.RolloutSuperseded, reason); err != nil {
 				return err
 			}
@@ -187,8 +188,8 @@ func (s *Service) takeOver(tx *store.Tx, p plan) error {
 	return nil
 }
 
-// remaining reports whether a rollout may still upgrade a node.
-func remaining(m rollout.Member) bool {
+// mayStillUpgrade reports whether a rollout may still upgrade a node.
+func mayStillUpgrade(m rollout.Member) bool {
 	return m.State != api.RolloutNodeSucceeded && m.State != api.RolloutNodeSkipped
 }
 
@@ -263,7 +264,7 @@ func (s *Service) Prune(ctx context.Context, retention store.Retention) error {
 		OR o.id IN (SELECT id FROM rollouts WHERE kind = 'agent' AND `+hasWork+`)`)
 }
 
-// PurgeNode deletes a node's request and reports whether it had one.
+// PurgeNode deletes a node's upgrade request and reports whether it had one.
 func PurgeNode(tx *store.Tx, nodeID string) (bool, error) {
 	return tx.ExecAffected(`DELETE FROM node_upgrades WHERE node_id = $1`, nodeID)
 }

@@ -18,7 +18,7 @@ func TestUpgradeProceedsInBatches(t *testing.T) {
 		if cursor := f.heartbeat("a").Upgrade; cursor != nil {
 			t.Errorf("cursor before any upgrade = %d, want none", *cursor)
 		}
-		req := request("v2.0.0", "")
+		req := upgradeRequest("v2.0.0", "")
 		req.Rollout, req.DryRun = api.RolloutPolicy{MaxParallel: "2"}, true
 		res, err := f.Upgrades.Upgrade(f.ctx, req)
 		if err != nil || res.Upgrading != 3 || f.Count(t, `FROM rollouts`) != 0 {
@@ -43,17 +43,17 @@ func TestUpgradeProceedsInBatches(t *testing.T) {
 		f.agents["a"].version = "2.0.0"
 		f.report("a", document.Desired.ID, api.UpgradeTrial, "first start")
 		f.elapse(time.Minute)
-		f.want(id, "running a=updating b=pending c=pending")
-		f.wantContains("nodes", f.nodes(id), "DeploymentID: Message:trial: first start")
+		f.wantRollout(id, "running a=updating b=pending c=pending")
+		f.wantContains("nodes", f.rolloutNodes(id), "DeploymentID: Message:trial: first start")
 
-		f.succeed("a", "2.0.0")
+		f.completeUpgrade("a", "2.0.0")
 		f.wantNoRequest("a")
-		f.want(id, "running a=succeeded b=pending c=pending")
+		f.wantRollout(id, "running a=succeeded b=pending c=pending")
 		f.elapse(10 * time.Second)
-		f.want(id, "running a=succeeded b=updating c=updating")
-		f.succeed("b", "2.0.0")
-		f.succeed("c", "2.0.0")
-		f.want(id, "completed a=succeeded b=succeeded c=succeeded")
+		f.wantRollout(id, "running a=succeeded b=updating c=updating")
+		f.completeUpgrade("b", "2.0.0")
+		f.completeUpgrade("c", "2.0.0")
+		f.wantRollout(id, "completed a=succeeded b=succeeded c=succeeded")
 		f.wantContains("events", f.EventKinds(t, id), "[rollout_started upgrade_requested upgrade_succeeded ")
 
 		res, err = f.Upgrades.Upgrade(f.ctx, req)
@@ -66,10 +66,10 @@ func TestUpgradeProceedsInBatches(t *testing.T) {
 func TestFailurePausesAndResumeRetries(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
-		first := f.begin("a", "2.0.0")
+		first := f.beginUpgrade("a", "2.0.0")
 		f.report("a", first, api.UpgradeRolledBack, "exit status 1")
-		f.want(id, "paused a=failed b=pending")
-		f.wantContains("nodes", f.nodes(id), "rolled back: exit status 1")
+		f.wantRollout(id, "paused a=failed b=pending")
+		f.wantContains("nodes", f.rolloutNodes(id), "rolled back: exit status 1")
 		f.wantNoRequest("a")
 		f.wantNoRequest("b")
 		if f.Count(f.t, `FROM audit WHERE target = $1`, id) != 1 {
@@ -87,15 +87,15 @@ func TestFailurePausesAndResumeRetries(t *testing.T) {
 		}
 		f.wantContains("alerts", alerts(), "firing Summary:Rollout of agent 2.0.0 is paused: the canary failed")
 
-		f.must(f.Controller.ResumeRollout(f.ctx, resume(id)))
-		if f.begin("a", "2.0.0") == first {
+		f.must(f.Controller.ResumeRollout(f.ctx, resumeRequest(id)))
+		if f.beginUpgrade("a", "2.0.0") == first {
 			f.t.Fatal("the retry has the ID of the failed request")
 		}
 		f.report("a", first, api.UpgradeRolledBack, "repeated report")
-		f.want(id, "running a=updating b=pending")
-		f.succeed("a", "2.0.0")
-		f.succeed("b", "2.0.0")
-		f.want(id, "completed a=succeeded b=succeeded")
+		f.wantRollout(id, "running a=updating b=pending")
+		f.completeUpgrade("a", "2.0.0")
+		f.completeUpgrade("b", "2.0.0")
+		f.wantRollout(id, "completed a=succeeded b=succeeded")
 		f.wantContains("alerts", alerts(), "State:resolved")
 	})
 }
@@ -104,25 +104,25 @@ func TestUpgradeToRunningVersionClearsFailure(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		for name, state := range map[string]api.UpgradeState{"a": api.UpgradeRolledBack, "b": api.UpgradeFailed} {
 			id := f.upgrade("2.0.0", name)
-			f.report(name, f.begin(name, "2.0.0"), state, "exit status 1")
-			req := request("1.0.0", name)
+			f.report(name, f.beginUpgrade(name, "2.0.0"), state, "exit status 1")
+			req := upgradeRequest("1.0.0", name)
 			req.DryRun = true
 			f.must(f.Upgrades.Upgrade(f.ctx, req))
 			f.wantUpgrade(name, state, "exit status 1")
 
-			res, err := f.Upgrades.Upgrade(f.ctx, request("1.0.0", name))
+			res, err := f.Upgrades.Upgrade(f.ctx, upgradeRequest("1.0.0", name))
 			if u := f.Node(f.t, name).Upgrade; err != nil || res.UpToDate != 1 || u != nil {
 				f.t.Errorf("Upgrade() = %+v, %v and left %+v; want an up-to-date node without an upgrade", res, err, u)
 			}
-			f.want(id, "failed "+name+"=failed")
+			f.wantRollout(id, "failed "+name+"=failed")
 		}
 	})
 }
 
-func TestReports(t *testing.T) {
+func TestInvalidAndDelayedUpgradeReports(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "a b")
-		requestID := f.begin("a", "2.0.0")
+		requestID := f.beginUpgrade("a", "2.0.0")
 		f.report("c", requestID, api.UpgradeFailed, "another node's request")
 		f.report("a", requestID, "unknown", "")
 		f.wantUpgrade("a", api.UpgradePending, "")
@@ -130,8 +130,8 @@ func TestReports(t *testing.T) {
 		f.report("a", requestID, api.UpgradeSucceeded, "")
 		f.wantUpgrade("a", api.UpgradeFailed, `runs version "1.0.0"`)
 
-		f.must(f.Controller.ResumeRollout(f.ctx, resume(id)))
-		requestID = f.succeed("a", "2.0.0")
+		f.must(f.Controller.ResumeRollout(f.ctx, resumeRequest(id)))
+		requestID = f.completeUpgrade("a", "2.0.0")
 		f.report("a", requestID, api.UpgradeDownloading, "delayed")
 		f.report("a", requestID, api.UpgradeFailed, "delayed")
 		f.wantUpgrade("a", api.UpgradeSucceeded, "")
@@ -139,7 +139,7 @@ func TestReports(t *testing.T) {
 		f.report("a", requestID, api.UpgradeRolledBack, "crash loop")
 		f.report("a", requestID, api.UpgradeSucceeded, "")
 		f.wantUpgrade("a", api.UpgradeRolledBack, "crash loop")
-		f.want(id, "paused a=failed b=updating")
+		f.wantRollout(id, "paused a=failed b=updating")
 	})
 }
 
@@ -150,7 +150,7 @@ func TestIneligibleNodesAreSkipped(t *testing.T) {
 		f.agents["riscv"].hello.Arch = "riscv64"
 		f.join("tier2", api.JoinRequest{Tier: new(2)})
 		f.tick()
-		res, err := f.Upgrades.Upgrade(f.ctx, request("2.0.0", ""))
+		res, err := f.Upgrades.Upgrade(f.ctx, upgradeRequest("2.0.0", ""))
 		f.check(err)
 		for _, want := range []string{
 			"pull a new image Count:1 Nodes:[container]", "on the machine Count:1 Nodes:[old]",
@@ -158,13 +158,13 @@ func TestIneligibleNodesAreSkipped(t *testing.T) {
 		} {
 			f.wantContains("skipped", res.Skipped, want)
 		}
-		f.succeed("a", "2.0.0")
-		f.want(res.Rollout.ID, "completed a=succeeded container=skipped old=skipped riscv=skipped tier2=skipped")
-		f.wantContains("nodes", f.nodes(res.Rollout.ID), "Message:pull a new image")
+		f.completeUpgrade("a", "2.0.0")
+		f.wantRollout(res.Rollout.ID, "completed a=succeeded container=skipped old=skipped riscv=skipped tier2=skipped")
+		f.wantContains("nodes", f.rolloutNodes(res.Rollout.ID), "Message:pull a new image")
 
 		noMatch := api.UpgradeAgentsRequest{Version: "2.0.0", NodeSelector: api.NodeSelector{Labels: api.Labels{"x": "y"}}}
 		for code, req := range map[api.Code]api.UpgradeAgentsRequest{
-			api.NoEligibleNode: request("2.0.0", "old tier2"), api.NotFound: request("9.0.0", ""),
+			api.NoEligibleNode: upgradeRequest("2.0.0", "old tier2"), api.NotFound: upgradeRequest("9.0.0", ""),
 			api.NoNodeMatches: noMatch,
 		} {
 			_, err := f.Upgrades.Upgrade(f.ctx, req)
@@ -176,22 +176,22 @@ func TestIneligibleNodesAreSkipped(t *testing.T) {
 func TestServerRestartKeepsBatches(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
-		requestID := f.begin("a", "2.0.0")
+		requestID := f.beginUpgrade("a", "2.0.0")
 		f.Clock.Advance(time.Hour) // downtime, which does not count toward timeouts
 		f.restart()
 		for _, a := range f.agents {
 			a.offline = true
 		}
 		f.tick()
-		f.want(id, "running a=updating b=pending c=pending")
+		f.wantRollout(id, "running a=updating b=pending c=pending")
 		f.agents["a"].version, f.agents["a"].offline = "2.0.0", false
 		f.report("a", requestID, api.UpgradeSucceeded, "")
-		f.want(id, "running a=succeeded b=pending c=pending")
+		f.wantRollout(id, "running a=succeeded b=pending c=pending")
 
 		f.agents["b"].hello.Installation = &api.Installation{UpgradesDisabled: "disabled"}
 		f.reconnect("b")
 		f.reconnect("c")
-		f.want(id, "running a=succeeded b=skipped c=updating")
+		f.wantRollout(id, "running a=succeeded b=skipped c=updating")
 	})
 }
 
@@ -200,10 +200,10 @@ func TestOfflineNodesCatchUp(t *testing.T) {
 		f.disconnect("a b c d e")
 		id := f.upgrade("2.0.0", "")
 		f.tick()
-		f.want(id, "running a=offline b=offline c=offline d=offline e=offline")
+		f.wantRollout(id, "running a=offline b=offline c=offline d=offline e=offline")
 		f.reconnect("a")
-		f.succeed("a", "2.0.0")
-		f.want(id, "completed a=succeeded b=offline c=offline d=offline e=offline")
+		f.completeUpgrade("a", "2.0.0")
+		f.wantRollout(id, "completed a=succeeded b=offline c=offline d=offline e=offline")
 		f.wantUpgrade("b", api.UpgradePending, "")
 
 		f.Clock.Advance(100 * 24 * time.Hour)
@@ -213,14 +213,14 @@ func TestOfflineNodesCatchUp(t *testing.T) {
 		f.elapse(20 * time.Minute)
 
 		f.reconnect("b")
-		f.succeed("b", "2.0.0")
+		f.completeUpgrade("b", "2.0.0")
 		f.agents["c"].version = "3.0.0" // upgraded by hand; it fetches before its first heartbeat
 		f.wantNoRequest("c")
 		f.agents["d"].hello.Capabilities = nil
 		f.reconnect("d")
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "e"}))
 		f.tick()
-		f.want(id, "completed a=succeeded b=succeeded c=skipped d=skipped e=skipped")
+		f.wantRollout(id, "completed a=succeeded b=succeeded c=skipped d=skipped e=skipped")
 		f.must(f.Releases.Delete(f.ctx, api.DeleteAgentReleaseRequest{Version: "2.0.0"}))
 	})
 }
@@ -229,13 +229,13 @@ func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.disconnect("b c")
 		id := f.upgrade("2.0.0", "")
-		f.succeed("a", "2.0.0")
-		f.want(id, "completed a=succeeded b=offline c=offline")
+		f.completeUpgrade("a", "2.0.0")
+		f.wantRollout(id, "completed a=succeeded b=offline c=offline")
 		f.elapse(10 * time.Minute) // a server raises no alerts just after it starts
 		f.reconnect("b")
 		f.reconnect("c")
-		requestID := f.begin("b", "2.0.0")
-		f.begin("b", "2.0.0") // b can fetch again, because it already counts toward max_parallel
+		requestID := f.beginUpgrade("b", "2.0.0")
+		f.beginUpgrade("b", "2.0.0") // b can fetch again, because it already counts toward max_parallel
 		f.wantNoRequest("c")
 
 		waiting := *f.heartbeat("c").Upgrade
@@ -243,7 +243,7 @@ func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
 		if *f.heartbeat("c").Upgrade == waiting {
 			f.t.Error("the cursor of the waiting node did not change when a slot became free")
 		}
-		f.succeed("c", "2.0.0")
+		f.completeUpgrade("c", "2.0.0")
 
 		wantAlert := func(want string) {
 			for range 3 {
@@ -256,26 +256,26 @@ func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
 		}
 		wantAlert("firing Summary:Rollout of agent 2.0.0 completed, but has since failed")
 		f.upgrade("2.0.0", "b")
-		f.succeed("b", "2.0.0")
+		f.completeUpgrade("b", "2.0.0")
 		wantAlert("State:resolved")
 	})
 }
 
-func TestRollbacksStopCatchUp(t *testing.T) {
+func TestRollbacksStopUpgradesOfReconnectingNodes(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		f.disconnect("b c")
 		id := f.upgrade("2.0.0", "")
-		canary := f.succeed("a", "2.0.0")
+		canary := f.completeUpgrade("a", "2.0.0")
 		f.reconnect("b")
-		f.report("b", f.begin("b", "2.0.0"), api.UpgradeRolledBack, "network failure")
-		f.want(id, "completed a=succeeded b=failed c=offline")
+		f.report("b", f.beginUpgrade("b", "2.0.0"), api.UpgradeRolledBack, "network failure")
+		f.wantRollout(id, "completed a=succeeded b=failed c=offline")
 
 		f.agents["a"].version = "1.0.0"
 		f.report("a", canary, api.UpgradeRolledBack, "crash loop")
 		f.reconnect("c")
 		f.wantNoRequest("c")
-		f.want(id, "completed a=succeeded b=failed c=skipped")
-		f.wantContains("nodes", f.nodes(id), "have since rolled back")
+		f.wantRollout(id, "completed a=succeeded b=failed c=skipped")
+		f.wantContains("nodes", f.rolloutNodes(id), "have since rolled back")
 	})
 }
 
@@ -283,20 +283,20 @@ func TestCanaryLosesContact(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
 		f.disconnect("a") // before it fetched the request, so the new version is not the cause
-		f.want(id, "running a=offline b=updating c=pending")
+		f.wantRollout(id, "running a=offline b=updating c=pending")
 		f.wantNoRequest("a")
 
-		requestID := f.begin("b", "2.0.0")
+		requestID := f.beginUpgrade("b", "2.0.0")
 		f.disconnect("b")
-		f.want(id, "running a=offline b=updating c=pending")
+		f.wantRollout(id, "running a=offline b=updating c=pending")
 		f.elapse(10 * time.Minute)
-		f.want(id, "paused a=offline b=failed c=pending")
+		f.wantRollout(id, "paused a=offline b=failed c=pending")
 		f.wantUpgrade("b", api.UpgradeFailed, "no contact")
 
 		f.agents["b"].version = "2.0.0"
 		f.report("b", requestID, api.UpgradeSucceeded, "")
 		f.wantUpgrade("b", api.UpgradeSucceeded, "")
-		f.want(id, "paused a=offline b=failed c=pending")
+		f.wantRollout(id, "paused a=offline b=failed c=pending")
 	})
 }
 
@@ -304,13 +304,13 @@ func TestConnectedNodeTimesOut(t *testing.T) {
 	eachDB(t, "a", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
 		f.elapse(15 * time.Minute)
-		f.want(id, "failed a=failed")
+		f.wantRollout(id, "failed a=failed")
 		f.wantUpgrade("a", api.UpgradeFailed, "did not fetch")
 
 		id = f.upgrade("2.0.0", "")
-		f.report("a", f.begin("a", "2.0.0"), api.UpgradeWaiting, "")
+		f.report("a", f.beginUpgrade("a", "2.0.0"), api.UpgradeWaiting, "")
 		f.elapse(3*time.Hour - time.Second)
-		f.want(id, "running a=updating")
+		f.wantRollout(id, "running a=updating")
 		f.elapse(time.Second)
 		f.wantUpgrade("a", api.UpgradeFailed, "no progress for 3 hours (last state: waiting)")
 	})
@@ -324,11 +324,11 @@ func TestOutdatedAgentCanBeTheCanary(t *testing.T) {
 		f.agents["a"].protocol = api.SupportedProtocols.Min - 1
 		f.wantNoRequest("a")
 		f.elapse(5 * time.Minute)
-		f.want(id, "running a=updating b=offline")
-		f.begin("a", "2.0.0")
+		f.wantRollout(id, "running a=updating b=offline")
+		f.beginUpgrade("a", "2.0.0")
 		f.agents["a"].protocol, f.agents["a"].offline = api.Protocol, false
-		f.succeed("a", "2.0.0")
-		f.want(id, "completed a=succeeded b=offline")
+		f.completeUpgrade("a", "2.0.0")
+		f.wantRollout(id, "completed a=succeeded b=offline")
 	})
 }
 
@@ -344,61 +344,61 @@ func TestOutdatedAgentContactsAnotherServer(t *testing.T) {
 	f.check(b.Store.Bus().Sync(f.ctx))
 	f.check(a.Store.Bus().Sync(f.ctx))
 	f.elapse(5 * time.Minute)
-	f.want(id, "running a=updating")
+	f.wantRollout(id, "running a=updating")
 }
 
 func TestCancelWithdrawsRequestsThatHaveNotBegun(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
-		req := request("2.0.0", "")
+		req := upgradeRequest("2.0.0", "")
 		req.Rollout = api.RolloutPolicy{Canary: new(0), MaxParallel: "2"}
 		res, err := f.Upgrades.Upgrade(f.ctx, req)
 		f.check(err)
-		f.begin("a", "2.0.0")
+		f.beginUpgrade("a", "2.0.0")
 		before := *f.heartbeat("b").Upgrade
 		f.must(f.Controller.CancelRollout(f.ctx, api.ChangeRolloutRequest{Rollout: res.Rollout.ID}))
 		if *f.heartbeat("b").Upgrade == before {
 			f.t.Error("the cursor of a withdrawn request did not change")
 		}
-		f.succeed("a", "2.0.0")
+		f.completeUpgrade("a", "2.0.0")
 		f.wantNoRequest("b")
 		f.wantNoRequest("c")
-		f.want(res.Rollout.ID, "canceled a=succeeded b=skipped c=pending")
+		f.wantRollout(res.Rollout.ID, "canceled a=succeeded b=skipped c=pending")
 	})
 }
 
 func TestNodeBelongsToNewestUpgrade(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		older := f.upgrade("2.0.0", "")
-		begun := f.begin("a", "2.0.0")
+		begun := f.beginUpgrade("a", "2.0.0")
 		newer := f.upgrade("3.0.0", "b")
-		f.want(older, "running a=updating b=skipped c=pending")
-		f.want(newer, "running b=updating")
+		f.wantRollout(older, "running a=updating b=skipped c=pending")
+		f.wantRollout(newer, "running b=updating")
 
 		// Node a finishes its upgrade and is then downgraded. Node c already runs 1.0.0.
 		back := f.upgrade("1.0.0", "a c")
-		f.want(older, "superseded a=skipped b=skipped c=skipped")
-		f.want(back, "running a=pending")
-		if f.succeed("a", "2.0.0") != begun {
+		f.wantRollout(older, "superseded a=skipped b=skipped c=skipped")
+		f.wantRollout(back, "running a=pending")
+		if f.completeUpgrade("a", "2.0.0") != begun {
 			f.t.Error("a request that had begun was replaced")
 		}
-		f.succeed("a", "1.0.0")
-		f.want(back, "completed a=succeeded")
+		f.completeUpgrade("a", "1.0.0")
+		f.wantRollout(back, "completed a=succeeded")
 		f.wantNoRequest("c")
-		f.succeed("b", "3.0.0")
+		f.completeUpgrade("b", "3.0.0")
 	})
 }
 
-func TestRestoreHoldsUpgradesAndNeverDowngrades(t *testing.T) {
+func TestRestorePausesUpgradesAndNeverDowngrades(t *testing.T) {
 	eachDB(t, "a b c", func(f *fixture) {
 		t := f.t
 		id, other := f.upgrade("2.0.0", "a b"), f.upgrade("2.0.0", "c")
-		f.report("a", f.begin("a", "2.0.0"), api.UpgradeTrial, "")
+		f.report("a", f.beginUpgrade("a", "2.0.0"), api.UpgradeTrial, "")
 		f.restore()
 		f.agents["a"].version = "3.0.0" // upgraded after the backup
 		f.elapse(20 * time.Minute)
 		f.wantNoRequest("c")
-		f.want(id, "paused a=updating b=pending")
-		_, err := f.Controller.ResumeRollout(f.ctx, resume(id))
+		f.wantRollout(id, "paused a=updating b=pending")
+		_, err := f.Controller.ResumeRollout(f.ctx, resumeRequest(id))
 		servertest.WantCode(t, "resuming a restored rollout", err, api.Invalid)
 
 		diff, err := f.Controller.ListDifferences(f.ctx, api.ListDifferencesRequest{})
@@ -418,27 +418,27 @@ func TestRestoreHoldsUpgradesAndNeverDowngrades(t *testing.T) {
 		held := *f.heartbeat("c").Upgrade
 		f.must(f.Controller.ResumeFleet(f.ctx, api.ResumeFleetRequest{}))
 		if *f.heartbeat("c").Upgrade == held {
-			t.Error("the cursor of a held request did not change when the fleet resumed")
+			t.Error("the cursor of a paused request did not change when the fleet resumed")
 		}
 		f.wantNoRequest("a")
 		f.tick()
-		f.succeed("b", "2.0.0")
-		f.succeed("c", "2.0.0")
-		f.want(id, "completed a=skipped b=succeeded")
-		f.want(other, "completed c=succeeded")
+		f.completeUpgrade("b", "2.0.0")
+		f.completeUpgrade("c", "2.0.0")
+		f.wantRollout(id, "completed a=skipped b=succeeded")
+		f.wantRollout(other, "completed c=succeeded")
 	})
 }
 
 func TestRemovedNodesAndPruning(t *testing.T) {
 	eachDB(t, "a b", func(f *fixture) {
 		kept := f.upgrade("2.0.0", "a")
-		f.succeed("a", "2.0.0")
+		f.completeUpgrade("a", "2.0.0")
 		id := f.upgrade("2.0.0", "b")
-		f.begin("b", "2.0.0")
+		f.beginUpgrade("b", "2.0.0")
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "b"}))
 		f.agents["b"].offline = true
 		f.tick()
-		f.want(id, "failed b=skipped")
+		f.wantRollout(id, "failed b=skipped")
 
 		prune := func() {
 			f.Clock.Advance(api.TombstoneTTL)
@@ -448,7 +448,7 @@ func TestRemovedNodesAndPruning(t *testing.T) {
 			f.check(f.Upgrades.Prune(f.ctx, retention))
 		}
 		prune()
-		f.want(kept, "completed a=succeeded")
+		f.wantRollout(kept, "completed a=succeeded")
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "a"}))
 		prune()
 		if n := f.Count(f.t, `FROM rollouts`) + f.Count(f.t, `FROM nodes`); n != 0 {
@@ -488,7 +488,7 @@ func TestRolloutPermissions(t *testing.T) {
 
 		deployer := auth.WithOperator(t.Context(), auth.Operator{Scope: api.ScopeDeploy})
 		f.must(f.Controller.PauseRollout(deployer, change))
-		_, err := f.Controller.ResumeRollout(deployer, resume(id))
+		_, err := f.Controller.ResumeRollout(deployer, resumeRequest(id))
 		servertest.WantCode(t, "resume without the admin scope", err, api.InsufficientScope)
 	})
 }

@@ -15,7 +15,8 @@ import (
 // keySize is the size of every key in bytes.
 const keySize = 32
 
-// key is a secret key or a vault key. Its ID is derived from its content.
+// key is either a vault key, which encrypts stored values, or a secret key, which is
+// stored outside the database and encrypts vault keys. Its ID is derived from its content.
 type key struct {
 	id   string
 	raw  []byte

@@ -15,7 +15,8 @@ import (
 
 // keyFile is the path of the secret key file. Each line is a key of 32
 // base64-encoded bytes (the output of `openssl rand -base64 32`). The first key
-// encrypts new vault keys; others are present only while it is being replaced.
+// encrypts new vault keys, which in turn encrypt the stored values. The file has more
+// than one key only during a key rotation.
 //
 // The file is read whenever a vault key is loaded or created, so a change takes
 // effect without a restart.
@@ -84,7 +85,8 @@ func (f keyFile) find(id string) (key, error) {
 	return keys[i], nil
 }
 
-// unusable adds a remedy to an error about a file that must not be regenerated.
+// unusable wraps an error about the key file with instructions for recovering it.
+// Generating a new file is not an option, because stored secrets need the old keys.
 func (f keyFile) unusable(cause error) error {
 	switch {
 	case errors.Is(cause, fs.ErrPermission):

@@ -63,8 +63,9 @@ func (v *Vault) Start(ctx context.Context) error {
 	return v.finishRekey(ctx, secretKeys)
 }
 
-// activate makes k the key for new values. Once tx commits, no transaction on any
-// server can write with an older key; see currentKey.
+// activate stores the vault key k, encrypted with secretKey, and makes it the key
+// for new values. Once tx commits, no transaction on any server can write with an
+// older key; see currentKey.
 func (v *Vault) activate(tx *store.Tx, k, secretKey key) error {
 	if err := storeVaultKey(tx, k, secretKey); err != nil {
 		return err
@@ -116,7 +117,8 @@ func (v *Vault) reencrypt(tx *store.Tx, k key, ids ...string) error {
 		if err != nil {
 			return err
 		}
-		// Unlike an upsert, this conflicts with a concurrent deletion.
+		// An UPDATE conflicts with a concurrent deletion, whereas an upsert could
+		// recreate the deleted value.
 		_, err = tx.Exec(`UPDATE vault SET key_id = $2, sealed = $3 WHERE id = $1`, id, k.id, k.seal(id, plaintext))
 		if err != nil {
 			return fmt.Errorf("store %s: %w", id, err)

@@ -24,7 +24,7 @@ type fixture struct {
 	t       *testing.T
 	store   *store.Store
 	keyFile string
-	shared  bool
+	shared  bool // open the vault as one of several servers that share a database
 }
 
 func newFixture(t *testing.T, st *store.Store) *fixture {
@@ -158,7 +158,7 @@ func TestRekey(t *testing.T) {
 	})
 }
 
-// On PostgreSQL, a whole rotation can happen during another transaction.
+// On PostgreSQL, a key rotation can start and finish while another transaction is open.
 func TestPutInOldSnapshotDoesNotUseRetiredKey(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, storetest.Open(t, storetest.Postgres(t), time.Now))
@@ -268,8 +268,8 @@ func TestDataKeySurvivesRekeyAndIsPerFleet(t *testing.T) {
 
 func secretKey(b byte) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{b}, 32)) }
 
-// sharedPair returns two servers' vaults, each with its own copy of the secret key.
-func sharedPair(t *testing.T) (a, b *fixture) {
+// newTwoServerFixtures returns two servers' vaults, each with its own copy of the secret key.
+func newTwoServerFixtures(t *testing.T) (a, b *fixture) {
 	t.Parallel()
 	st := storetest.Open(t, storetest.MigratedPostgres(t), time.Now)
 	open := func() *fixture {
@@ -282,7 +282,7 @@ func sharedPair(t *testing.T) (a, b *fixture) {
 }
 
 func TestRekeyOnSeveralServers(t *testing.T) {
-	a, b := sharedPair(t)
+	a, b := newTwoServerFixtures(t)
 	for i := range 25 { // more than one batch
 		a.must(a.put(fmt.Sprint(i), fmt.Sprint(i)))
 	}
@@ -315,7 +315,7 @@ func TestRekeyOnSeveralServers(t *testing.T) {
 
 // The test follows docs/key-rotation.md, "Replace a shared secret key".
 func TestReplaceSharedSecretKey(t *testing.T) {
-	a, b := sharedPair(t)
+	a, b := newTwoServerFixtures(t)
 	a.must(a.put("a", "one"))
 	a.writeKeys(secretKey(2), secretKey(1))
 	a.restart() // must not switch keys before b has the new one

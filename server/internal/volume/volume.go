@@ -59,7 +59,7 @@ func Nodes(tx *store.Tx, appName string) ([]string, error) {
 type Inventory struct {
 	NodeID     string
 	Volumes    []api.VolumeStatus
-	Stale      map[string]bool // apps for which the list is out of date
+	Stale      map[string]bool // names of apps whose entries in Volumes are out of date and ignored
 	HostAccess map[string]bool // apps whose new volumes only an admin may use
 }
 
@@ -70,7 +70,7 @@ func Replace(tx *store.Tx, inventory Inventory) error {
 	if err != nil {
 		return err
 	}
-	reported := map[[2]string]bool{}
+	reported := map[[2]string]bool{} // by app name and volume key
 	for _, v := range inventory.Volumes {
 		if inventory.Stale[v.App] {
 			continue
@@ -108,7 +108,7 @@ func Delete(tx *store.Tx, nodeID, appName, key string) error {
 	return err
 }
 
-// MarkUnused records that an app was removed from a node without its volumes.
+// MarkUnused records that an app was removed from a node and its volumes were kept.
 func MarkUnused(tx *store.Tx, nodeID, appName string) error {
 	_, err := tx.Exec(`UPDATE volumes SET in_use = FALSE WHERE node_id = $1 AND app = $2`,
 		nodeID, appName)

@@ -18,8 +18,8 @@ import (
 // MaxBodyBytes is the size limit of a request, and the most that GitHub sends.
 const MaxBodyBytes = 25 << 20
 
-// A body is in memory before its signature can be checked, so only maxLargeBodies
-// requests at a time may exceed smallBodyBytes.
+// A body must be read into memory before its signature can be checked. To limit memory
+// use, only maxLargeBodies requests at a time may exceed smallBodyBytes.
 const (
 	smallBodyBytes = 256 << 10
 	maxLargeBodies = 2
@@ -127,7 +127,7 @@ func (s *Service) authenticate(
 func (s *Service) handlePush(
 	tx *store.Tx, r record, p push, digest string,
 ) (res api.WebhookDelivery, result string, err error) {
-	if res.Message = p.mismatch(gitSources(r.spec)); res.Message != "" {
+	if res.Message = p.reasonToIgnore(gitSources(r.spec)); res.Message != "" {
 		return res, resultIgnored, nil
 	}
 	var replayed bool

@@ -53,10 +53,10 @@ func parsePush(header http.Header, body []byte) (p push, ignored string) {
 	return p, ""
 }
 
-// mismatch returns why the push affects none of the sources, or "" if it affects
+// reasonToIgnore returns why the push affects none of the sources, or "" if it affects
 // one. Repositories are compared by name, because the app's URL may use a different
 // host name than the git host reports.
-func (p push) mismatch(sources []api.GitSource) string {
+func (p push) reasonToIgnore(sources []api.GitSource) string {
 	name := cmp.Or(p.Project.PathWithNamespace, p.Repository.FullName)
 	defaultBranch := cmp.Or(p.Project.DefaultBranch, p.Repository.DefaultBranch)
 	var used []string

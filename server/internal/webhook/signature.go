@@ -11,8 +11,9 @@ import (
 )
 
 // verify reports whether a request proves that its sender knows the secret. digest
-// identifies the delivery. It covers only what an eavesdropper cannot change, which
-// excludes the delivery IDs of GitHub and Gitea.
+// identifies the delivery, so that replays can be detected. It is a hash of only the
+// parts of the request that an eavesdropper cannot change. The delivery IDs of GitHub
+// and Gitea are not signed, so they are left out.
 func verify(secret []byte, header http.Header, body []byte) (digest string, ok bool) {
 	var id string
 	signature := hex.EncodeToString(sign(secret, "", body))

@@ -30,7 +30,7 @@ type Service struct {
 	apps      *app.Service
 	publicURL string
 
-	largeBodies chan struct{} // semaphore
+	largeBodies chan struct{} // semaphore that limits concurrent requests with large bodies
 
 	mu     sync.Mutex
 	counts map[string]int64 // requests by result
@@ -81,8 +81,9 @@ func (s *Service) find(tx *store.Tx, condition, arg string) (r record, err error
 }
 
 // sourceFingerprint identifies the Compose project that a push would load. An
-// admin's permission for host access covers only that project. Otherwise, a deploy
-// token could point the app at another repository and inherit the permission.
+// admin's permission for host access covers only that project. Otherwise, a token
+// with only the deploy scope could point the app at another repository and inherit
+// the permission.
 func (s *Service) sourceFingerprint(tx *store.Tx, spec api.AppSpec) (string, error) {
 	source, err := json.Marshal(spec.Source)
 	if err != nil {

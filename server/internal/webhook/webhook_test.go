@@ -37,7 +37,7 @@ func newFixture(t *testing.T, fleet *servertest.Fleet) *fixture {
 	f := &fixture{Fleet: fleet, t: t}
 	f.Join(t, "web")
 	f.putApp("shop", api.SingleService{Build: &api.BuildSpec{Git: &api.GitSource{URL: "git@host:Team/shop.git"}}})
-	f.id = f.put(false).ID
+	f.id = f.putWebhook(false).ID
 	return f
 }
 
@@ -54,7 +54,7 @@ func (f *fixture) putApp(name string, service api.SingleService) {
 	f.check(err)
 }
 
-func (f *fixture) put(allowHostAccess bool) api.Webhook {
+func (f *fixture) putWebhook(allowHostAccess bool) api.Webhook {
 	f.t.Helper()
 	w, err := f.Webhooks.Put(servertest.Admin(f.t),
 		api.PutWebhookRequest{App: "shop", Secret: secret, AllowHostAccess: allowHostAccess})
@@ -70,8 +70,9 @@ func (f *fixture) deliver(body string, header ...string) (api.WebhookDelivery, e
 	return f.Webhooks.Deliver(f.t.Context(), f.id, h, strings.NewReader(body))
 }
 
-// want delivers a request and checks the start of its outcome.
-func (f *fixture) want(want, body string, header ...string) api.WebhookDelivery {
+// wantDelivery delivers a request and checks that the message of the resulting delivery
+// starts with want.
+func (f *fixture) wantDelivery(want, body string, header ...string) api.WebhookDelivery {
 	f.t.Helper()
 	d, err := f.deliver(body, header...)
 	if err != nil || !strings.HasPrefix(d.Message, want) || (d.BuildID != "") != (want == "started") {
@@ -86,46 +87,46 @@ func mac(key, text string) []byte {
 	return h.Sum(nil)
 }
 
-func github(event, body string) []string {
+func githubHeaders(event, body string) []string {
 	return []string{"X-GitHub-Event", event, "X-Hub-Signature-256", "sha256=" + hex.EncodeToString(mac(secret, body))}
 }
 
-func push(name, ref, after string) string {
+func pushEventBody(name, ref, after string) string {
 	return fmt.Sprintf(`{"ref": %q, "after": %q, "repository": {"full_name": %q, "default_branch": "main"}}`,
 		ref, after, name)
 }
 
-func TestHostsAndEvents(t *testing.T) {
+func TestDeliveriesFromEachGitProvider(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := newFixture(t, fleet)
-		body := push("team/shop", "refs/heads/main", "1")
-		f.want("started", body, github("push", body)...)
-		f.want("ignored: this push was already", body, append(github("push", body), "X-GitHub-Delivery", "new")...)
-		form := "payload=" + url.QueryEscape(push("team/shop", "refs/heads/main", "2"))
-		f.want("started", form, github("push", form)...)
+		body := pushEventBody("team/shop", "refs/heads/main", "1")
+		f.wantDelivery("started", body, githubHeaders("push", body)...)
+		f.wantDelivery("ignored: this push was already", body, append(githubHeaders("push", body), "X-GitHub-Delivery", "new")...)
+		form := "payload=" + url.QueryEscape(pushEventBody("team/shop", "refs/heads/main", "2"))
+		f.wantDelivery("started", form, githubHeaders("push", form)...)
 		for _, host := range []string{"Gitea", "Forgejo"} {
-			body := push("team/shop", "refs/heads/main", host)
-			f.want("started", body, "X-"+host+"-Event", "push",
+			body := pushEventBody("team/shop", "refs/heads/main", host)
+			f.wantDelivery("started", body, "X-"+host+"-Event", "push",
 				"X-"+host+"-Signature", hex.EncodeToString(mac(secret, body)))
 		}
 		const gitlab = `{"ref": "refs/heads/x", "project": {"path_with_namespace": "team/shop", "default_branch": "x"}}`
-		f.want("started", gitlab, "X-Gitlab-Event", "Push Hook", "X-Gitlab-Token", secret)
-		f.want("started", gitlab, "X-Gitlab-Event", "Push Hook", "Webhook-Id", "a", "Webhook-Timestamp", "1",
+		f.wantDelivery("started", gitlab, "X-Gitlab-Event", "Push Hook", "X-Gitlab-Token", secret)
+		f.wantDelivery("started", gitlab, "X-Gitlab-Event", "Push Hook", "Webhook-Id", "a", "Webhook-Timestamp", "1",
 			"Webhook-Signature", "v1,b3RoZXI= v1,"+base64.StdEncoding.EncodeToString(mac(signingKey, "a.1."+gitlab)))
 
 		for want, body := range map[string]string{
-			`the push is to "refs/heads/dev"`: push("team/shop", "refs/heads/dev", "3"),
-			"the app does not use":            push("am/shop", "refs/heads/main", "3"),
-			`"refs/heads/main" was deleted`:   push("team/shop", "refs/heads/main", "0000"),
+			`the push is to "refs/heads/dev"`: pushEventBody("team/shop", "refs/heads/dev", "3"),
+			"the app does not use":            pushEventBody("am/shop", "refs/heads/main", "3"),
+			`"refs/heads/main" was deleted`:   pushEventBody("team/shop", "refs/heads/main", "0000"),
 			"the body is not a push event":    "{",
 		} {
-			f.want("ignored: "+want, body, github("push", body)...)
+			f.wantDelivery("ignored: "+want, body, githubHeaders("push", body)...)
 		}
-		f.want(`ignored: the event is "issues"`, body, github("issues", body)...)
-		last := f.want("ignored: received a ping", "{}", github("ping", "{}")...)
+		f.wantDelivery(`ignored: the event is "issues"`, body, githubHeaders("issues", body)...)
+		last := f.wantDelivery("ignored: received a ping", "{}", githubHeaders("ping", "{}")...)
 
 		for _, header := range [][]string{
-			nil, github("push", body+" "),
+			nil, githubHeaders("push", body+" "),
 			{"X-Gitlab-Token", secret[1:]},
 			{"X-Gitea-Signature", secret},
 			{"Webhook-Signature", "v1," + base64.StdEncoding.EncodeToString(mac("", ".."+body))},
@@ -145,11 +146,11 @@ func TestHostsAndEvents(t *testing.T) {
 
 func TestRefusedPushCanBeDeliveredAgain(t *testing.T) {
 	f := newFixture(t, servertest.New(t, servertest.SQLite(t)))
-	body := push("team/shop", "refs/heads/main", "1")
+	body := pushEventBody("team/shop", "refs/heads/main", "1")
 	f.check(f.Store.Update(t.Context(), fleetpause.Set))
-	f.want("refused: the fleet is paused", body, github("push", body)...)
+	f.wantDelivery("refused: the fleet is paused", body, githubHeaders("push", body)...)
 	f.check(f.Store.Update(t.Context(), fleetpause.Clear))
-	started := f.want("started", body, github("push", body)...)
+	started := f.wantDelivery("started", body, githubHeaders("push", body)...)
 
 	_, err := f.Webhooks.Delete(servertest.Admin(t), api.DeleteWebhookRequest{App: "shop"})
 	f.check(err)
@@ -159,7 +160,7 @@ func TestRefusedPushCanBeDeliveredAgain(t *testing.T) {
 	if f.Count(t, `FROM vault WHERE id LIKE 'webhook/%'`)+f.Count(t, `FROM webhook_deliveries`) > 0 {
 		t.Error("deleting the webhook left its secret or deliveries")
 	}
-	_, err = f.deliver(body, github("push", body)...)
+	_, err = f.deliver(body, githubHeaders("push", body)...)
 	servertest.WantCode(t, "Deliver()", err, api.NotFound)
 }
 
@@ -176,7 +177,7 @@ func TestPermissions(t *testing.T) {
 	_, err := f.Webhooks.Put(servertest.Operator(t, api.ScopeDeploy),
 		api.PutWebhookRequest{App: "shop", Secret: secret, AllowHostAccess: true})
 	servertest.WantCode(t, "Put with host access", err, api.InsufficientScope)
-	if w := f.put(true); w.ID != f.id || !w.AllowHostAccess || w.URL != "/api/v1/webhooks/"+f.id {
+	if w := f.putWebhook(true); w.ID != f.id || !w.AllowHostAccess || w.URL != "/api/v1/webhooks/"+f.id {
 		t.Errorf("Put() = %+v, want the same webhook with host access", w)
 	}
 
@@ -204,7 +205,7 @@ func TestWebhookOfHostAccessAppNeedsAdmin(t *testing.T) {
 		}},
 	}})
 	f.check(err)
-	f.put(true)
+	f.putWebhook(true)
 	deployer := servertest.Operator(t, api.ScopeDeploy, "shop")
 	_, err = f.Webhooks.Put(deployer, api.PutWebhookRequest{App: "shop", Secret: secret})
 	servertest.WantCode(t, "Put()", err, api.InsufficientScope)
@@ -215,8 +216,8 @@ func TestWebhookOfHostAccessAppNeedsAdmin(t *testing.T) {
 func TestWebhookIsDeletedWithItsApp(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := newFixture(t, fleet)
-		body := push("team/shop", "refs/heads/main", "1")
-		f.want("started", body, github("push", body)...)
+		body := pushEventBody("team/shop", "refs/heads/main", "1")
+		f.wantDelivery("started", body, githubHeaders("push", body)...)
 		_, err := f.Apps.Delete(servertest.Admin(t), api.DeleteAppRequest{App: "shop"})
 		f.check(err)
 		for _, rows := range []string{
@@ -244,12 +245,12 @@ func TestLargeRequestsAreLimited(t *testing.T) {
 		_, err := io.WriteString(w, large)
 		f.check(err)
 	}
-	_, err := f.deliver(large, github("ping", large)...)
+	_, err := f.deliver(large, githubHeaders("ping", large)...)
 	servertest.WantCode(t, "Deliver()", err, api.Unavailable)
-	f.want("ignored: received a ping", "{}", github("ping", "{}")...)
+	f.wantDelivery("ignored: received a ping", "{}", githubHeaders("ping", "{}")...)
 	for _, w := range unfinished {
 		f.check(w.Close())
 	}
 	wg.Wait()
-	f.want("ignored: received a ping", large, github("ping", large)...)
+	f.wantDelivery("ignored: received a ping", large, githubHeaders("ping", large)...)
 }

@@ -84,7 +84,7 @@ type Config struct {
 	AuditCheckpointFile string
 
 	Version         string      // of the server
-	KubeAgent       helm.Source // chart and image in Helm commands
+	KubeAgent       helm.Source // Kubernetes agent's chart and image, shown in Helm install commands
 	AgentBinaryDirs []string    // searched for bundled agent binaries; may be empty
 
 	AgentURL          string             // server URL shown in join commands

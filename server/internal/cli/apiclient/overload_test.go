@@ -15,7 +15,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/rest"
 )
 
-// failingServer fails a number of requests with code, and records all bodies.
+// failingServer responds to the first s.failures requests with the error s.code. It
+// records the body of every request.
 type failingServer struct {
 	code     api.Code
 	failures int
@@ -36,7 +37,7 @@ func (s *failingServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), err
 }
 
-func TestOverloadedRequestsAreRepeated(t *testing.T) {
+func TestRequestsAreRetriedWhenServerIsOverloaded(t *testing.T) {
 	for _, tc := range []struct {
 		server       failingServer
 		wantRequests int

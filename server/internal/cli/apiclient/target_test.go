@@ -36,7 +36,7 @@ func TestResolvePrecedence(t *testing.T) {
 		{"CA_SHA256=p", "--context b", b + " p"},
 		{"URL=https://a/ CA_SHA256=p", "", "https://a saved-a p"},
 
-		// A saved token stays with its URL.
+		// A saved token is used only with the URL that it was saved for.
 		{"URL=https://x", "", "https://x"},
 		{"", "--url http://a", "http://a"},
 		{"", "--url https://a:1", "https://a:1"},

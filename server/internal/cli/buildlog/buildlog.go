@@ -40,9 +40,9 @@ type Follower struct {
 	client  *client.Client
 	opts    Options
 	build   api.Build
-	after   int64
+	after   int64               // number of the last log line read
 	recent  map[string][]string // last lines delivered, by task ID
-	waiting map[string]string   // last reason delivered, by task ID
+	waiting map[string]string   // last message passed to Options.Waiting, by task ID
 }
 
 // New returns a Follower for build. It sends no request.
@@ -53,9 +53,9 @@ func New(c *client.Client, build api.Build, opts Options) *Follower {
 // Build returns the build as of the last poll.
 func (f *Follower) Build() api.Build { return f.build }
 
-// Poll delivers the lines that are new, and waits up to wait if there are none.
-// It reports whether the build has ended and its whole log has been delivered.
-// It returns once it has caught up with the log.
+// Poll passes new log lines to [Options.Line] and returns once it has caught up with
+// the log. If there are no new lines, it blocks for at most the duration wait. It
+// reports whether the build has ended and its whole log has been delivered.
 func (f *Follower) Poll(ctx context.Context, wait api.Wait) (done bool, err error) {
 	if f.opts.Line == nil {
 		err := f.refresh(ctx, wait)

@@ -93,8 +93,9 @@ func backups(c *urfave.Context, value cmdline.Completion) (names []string) {
 	})...)
 }
 
-// builds returns the names of apps, which stand for their latest builds, or the IDs
-// of builds once the prefix can only be an ID.
+// builds completes a BUILD argument, which is either a build ID or an app name that
+// refers to the app's latest build. It returns build IDs if the typed prefix contains
+// "_", which only IDs do, and app names otherwise.
 func builds(c *urfave.Context, value cmdline.Completion) []string {
 	if !strings.Contains(value.Prefix, "_") {
 		return Names(c, cmdline.Completion{Placeholder: "APP"})
@@ -104,10 +105,12 @@ func builds(c *urfave.Context, value cmdline.Completion) []string {
 	})
 }
 
-type named struct {
+// listItem holds the fields that can identify an item of any list endpoint.
+type listItem struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
-	// Version names a release. Other resources have versions that are numbers.
+	// Version is the string that identifies an agent release. Its type is any because
+	// other resources have a numeric field of the same name.
 	Version any `json:"version"`
 }
 
@@ -121,7 +124,7 @@ func list[Req, T any](c *urfave.Context, e api.Endpoint[Req, api.Page[T]], reque
 	defer operator.HTTP.CloseIdleConnections()
 	var names []string
 	for next := (api.PageRequest{Limit: api.MaxPage}); ; {
-		page, err := client.Call(c.Context, operator, api.Endpoint[Req, api.Page[named]](e), request(next))
+		page, err := client.Call(c.Context, operator, api.Endpoint[Req, api.Page[listItem]](e), request(next))
 		if err != nil {
 			return nil
 		}

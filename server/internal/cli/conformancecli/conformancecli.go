@@ -52,7 +52,8 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 			&urfave.DurationFlag{
 				Name:  "timeout",
 				Value: time.Minute,
-				Usage: "Maximum `DURATION` to test each rule, in addition to the protocol's 37.5s stream idle timeout",
+				Usage: "Fail a rule whose test takes longer than `DURATION` plus 37.5s; the extra " +
+					"time lets a test wait for an idle event stream to time out",
 			},
 			cmdline.OutputFlag(),
 		}, apiclient.Flags()...),

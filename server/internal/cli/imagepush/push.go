@@ -1,6 +1,6 @@
 // Package imagepush sends a local image to the built-in registry with the OCI
-// distribution API. Unlike docker push, it uploads layers in resumable chunks that
-// pass proxies with a limit on the request size.
+// distribution API. Unlike docker push, it uploads layers in resumable chunks, so it
+// works through proxies that limit the request size.
 package imagepush
 
 import (

@@ -95,7 +95,8 @@ type fixture struct {
 	token string
 }
 
-// push checks that a successful push can be resolved.
+// push pushes image to repository through the proxy. If that succeeds, it checks that
+// the registry resolves the image to the pushed digest.
 func (f fixture) push(repository string, image v1.Image) (Result, error) {
 	f.t.Helper()
 	f.patches, f.forwarded = 0, 0

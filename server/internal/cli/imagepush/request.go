@@ -49,7 +49,7 @@ type response struct {
 	body   []byte
 }
 
-// A transientError is a failure that may not recur.
+// A transientError is a temporary failure, after which the request is retried.
 type transientError struct{ error }
 
 func (e transientError) Unwrap() error { return e.error }

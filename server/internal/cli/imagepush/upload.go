@@ -44,8 +44,8 @@ func (p *Pusher) startUpload(ctx context.Context) (location string, err error) {
 	if err != nil {
 		return "", err
 	}
-	// A proxy may rewrite the location. Using only its last element ensures that
-	// the token is not sent elsewhere.
+	// A proxy may rewrite the location. Taking only the upload ID from it ensures
+	// that the operator's token is not sent to another host.
 	_, id, ok := strings.Cut(res.header.Get("Location"), p.uploadsPath())
 	if !ok {
 		return "", cmdline.Failedf("the registry returned an invalid upload location; check the proxy's configuration")
@@ -53,15 +53,16 @@ func (p *Pusher) startUpload(ctx context.Context) (location string, err error) {
 	return p.uploadsPath() + id, nil
 }
 
-// locate returns how many bytes of the blob the server has. It starts a new session
-// if there is none or the server has lost it.
-func (p *Pusher) locate(ctx context.Context, u *upload) (offset int64, err error) {
+// resumeOffset returns how many bytes of the blob the server has. It starts a new
+// session if there is none or the server has lost it.
+func (p *Pusher) resumeOffset(ctx context.Context, u *upload) (offset int64, err error) {
 	if u.location != "" {
 		res, err := p.do(ctx, request{method: http.MethodGet, path: u.location}, http.StatusNoContent)
 		if err != nil && !errors.Is(err, api.NotFound) {
 			return 0, err
 		}
-		// The range 0-0 stands for both 0 and 1 bytes, so it requires a new session.
+		// "Range: 0-0" can mean that the server has either 0 bytes or 1 byte. The offset
+		// is then unknown, so the upload starts again in a new session.
 		last, _ := strconv.ParseInt(strings.TrimPrefix(res.header.Get("Range"), "0-"), 10, 64)
 		if err == nil && last > 0 && last < u.size {
 			return last + 1, nil
@@ -73,7 +74,7 @@ func (p *Pusher) locate(ctx context.Context, u *upload) (offset int64, err error
 
 // resume sends the part of the blob that the server lacks and completes the upload.
 func (p *Pusher) resume(ctx context.Context, u *upload) error {
-	offset, err := p.locate(ctx, u)
+	offset, err := p.resumeOffset(ctx, u)
 	if err != nil {
 		return err
 	}

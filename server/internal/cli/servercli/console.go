@@ -13,7 +13,8 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// oidcSecretEnv has no flag, because other users can see command lines.
+// oidcSecretEnv is the environment variable for the OpenID Connect client secret. No
+// flag takes the secret itself, because other users can see command lines.
 const oidcSecretEnv = "BECKON_OIDC_CLIENT_SECRET"
 
 // consoleFlags returns the server flags for browser access.

@@ -13,7 +13,8 @@ func envName(flag string) string {
 	return "BECKON_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// withEnvVars gives each flag that has no environment variable its [envName].
+// withEnvVars binds each flag that has no environment variable yet to the variable
+// named by [envName].
 func withEnvVars(flags []urfave.Flag) []urfave.Flag {
 	for _, flag := range flags {
 		var vars *[]string

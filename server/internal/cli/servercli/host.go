@@ -23,7 +23,8 @@ const (
 	serviceDataDir = "/var/lib/beckon"
 )
 
-// MaintenanceAction adapts a command that accesses the server's data directly.
+// MaintenanceAction wraps the action of a command that accesses the server's data
+// directly, so that the command uses the settings of beckon.service by default.
 func MaintenanceAction(action urfave.ActionFunc) urfave.ActionFunc {
 	return func(c *urfave.Context) error {
 		if err := applyServiceSettings(c, serviceEnvFile); err != nil {

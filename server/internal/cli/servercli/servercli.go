@@ -1,5 +1,6 @@
-// Package servercli implements the "beckon server" command. It also locates the data
-// of the server on this host for the commands that access it directly.
+// Package servercli implements the "beckon server" command. It also finds the local
+// server's data directory and database for commands that access them directly, such as
+// "beckon backup".
 package servercli
 
 import (
@@ -35,10 +36,12 @@ API token once. Agents always connect over TLS. The web console and the operator
 which the CLI uses, are served over plain HTTP on a loopback address, and over TLS on
 any other address or with --tls-cert.
 
-If --agent-listen and --operator-listen are the same, connections to the host name in
---agent-url reach the agent API, and all others reach the operator API.
+Both APIs can share one port: set --agent-listen and --operator-listen to the same
+address. Connections that use the host name in --agent-url then reach the agent API,
+and connections that use any other name reach the operator API.
 
-The environment variable of a repeatable flag takes a comma-separated list.`,
+To set a repeatable flag through its environment variable, separate the values with
+commas.`,
 		Flags: withEnvVars(slices.Concat(
 			DataFlags(true), serverFlags(), StorageFlags(), transferFlags(), consoleFlags(),
 		)),
@@ -64,9 +67,10 @@ func serverFlags() []urfave.Flag {
 			Usage: "`URL` that agents use to reach the server (default: https://HOSTNAME:PORT)",
 		},
 		&urfave.StringFlag{
-			Name:        "agent-binaries",
-			Usage:       "Import the bundled agent release from `DIR` at startup, or \"none\"",
-			DefaultText: "the server binary's directory, and ../lib/beckon/agents relative to it",
+			Name: "agent-binaries",
+			Usage: "At startup, import the beckon-agent binaries in `DIR` so that nodes can " +
+				"download them; \"none\" skips the import",
+			DefaultText: "BINDIR and BINDIR/../lib/beckon/agents, where BINDIR contains the beckon binary",
 		},
 		&urfave.StringSliceFlag{
 			Name:  "tls-san",
@@ -87,8 +91,8 @@ func serverFlags() []urfave.Flag {
 		},
 		&urfave.BoolFlag{
 			Name: "allow-signed",
-			Usage: "Allow all nodes to use request signatures instead of mutual TLS, for " +
-				"TLS-intercepting proxies",
+			Usage: "Let all nodes authenticate with signed requests instead of mutual TLS, because " +
+				"client certificates cannot pass through a TLS-intercepting proxy",
 		},
 	}, advancedServerFlags()...)
 }
@@ -104,7 +108,8 @@ func advancedServerFlags() []urfave.Flag {
 		&urfave.DurationFlag{
 			Name:  "shutdown-delay",
 			Value: 5 * time.Second,
-			Usage: "If other servers are online, fail /readyz but keep serving for `DURATION` before shutting down",
+			Usage: "On shutdown, if other servers are online, fail /readyz and keep serving for " +
+				"`DURATION` so that a load balancer can move traffic to them",
 		},
 		&urfave.DurationFlag{
 			Name:        "heartbeat-interval",
@@ -113,7 +118,7 @@ func advancedServerFlags() []urfave.Flag {
 		},
 		&urfave.BoolFlag{
 			Name:  "no-per-node-metrics",
-			Usage: "Omit the Prometheus series of individual nodes and of the apps on them",
+			Usage: "Do not export Prometheus metrics for individual nodes or for the apps on them",
 		},
 		&urfave.DurationFlag{
 			Name:  "stream-max-age",
@@ -170,7 +175,7 @@ func advancedServerFlags() []urfave.Flag {
 func DataFlags(required bool) []urfave.Flag {
 	data := &urfave.StringFlag{Name: "data", Required: required, Usage: "Use `DIR` as the server's data directory"}
 	if !required {
-		data.DefaultText = "the server configured in " + serviceEnvFile
+		data.DefaultText = "BECKON_DATA in " + serviceEnvFile + ", or " + serviceDataDir + " if not set there"
 	}
 	return withEnvVars([]urfave.Flag{
 		data,

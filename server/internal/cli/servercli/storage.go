@@ -11,8 +11,9 @@ import (
 func StorageFlags() []urfave.Flag {
 	return withEnvVars([]urfave.Flag{
 		&urfave.StringFlag{
-			Name:        "storage",
-			Usage:       "`LOCATION` of uploads and images, which servers can share: a directory or s3://BUCKET/PREFIX",
+			Name: "storage",
+			Usage: "Store uploaded files and images in `LOCATION`, a directory or " +
+				"s3://BUCKET/PREFIX; several servers can share it",
 			DefaultText: "the data directory",
 		},
 		&urfave.StringFlag{
@@ -21,8 +22,9 @@ func StorageFlags() []urfave.Flag {
 			DefaultText: "the backups/ directory under --storage",
 		},
 		&urfave.StringFlag{
-			Name:        "s3-endpoint",
-			Usage:       "`URL` of an S3-compatible service; credentials come from the AWS_* variables or files",
+			Name: "s3-endpoint",
+			Usage: "`URL` of an S3-compatible service; credentials come from the AWS_* " +
+				"environment variables or the AWS credentials file",
 			DefaultText: "Amazon S3",
 		},
 		&urfave.StringFlag{Name: "s3-region", Usage: "`REGION` of the S3 bucket", DefaultText: "detected"},
@@ -33,6 +35,6 @@ func transferFlags() []urfave.Flag {
 	return []urfave.Flag{&urfave.StringFlag{
 		Name:  "max-transfer-size",
 		Value: fmt.Sprintf("%dGiB", transfer.DefaultMaxSize>>30),
-		Usage: "Reject dumps and off-node backup copies larger than `SIZE`",
+		Usage: "Maximum `SIZE` of a database dump or backup that is uploaded to the server",
 	}}
 }

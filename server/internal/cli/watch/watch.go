@@ -90,8 +90,8 @@ func (o Options) printChange(shown, next frame) error {
 	return err
 }
 
-// redraw leaves no terminal mode changed, so the process can be suspended or
-// killed at any time.
+// redraw replaces the screen's content with next. It changes no terminal modes, so
+// the process can be suspended or killed at any time.
 func (o Options) redraw(shown, next frame) error {
 	columns, rows := terminal.Size(o.Out)
 	lines := []string{fmt.Sprintf("%s (updated %s; press Ctrl-C to exit)",

@@ -163,7 +163,8 @@ func draw(s Series, unit Unit, top float64) Line {
 		values[i] = unit.Format(*v)
 		x, y := i*width/max(last, 1), height-int(math.Round(*v/top*height))
 		if i == 0 || s.Values[i-1] == nil {
-			// Followed by a line to the same point, so that an isolated value is a dot.
+			// Start a new segment. The code below adds a line to the same point, so that
+			// an isolated value is drawn as a dot.
 			fmt.Fprintf(&stroke, "M%d %d", x, y)
 			fmt.Fprintf(&area, "M%d %d", x, height)
 		}

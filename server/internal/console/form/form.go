@@ -12,9 +12,11 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/bytesize"
 )
 
-// Field describes a form control and its label. A field of type "file" is
-// uploaded first, and its value is the transfer ID. A field of type "body" is a
-// file that is sent as the request body, with the other fields in the query.
+// Field describes a form control and its label.
+//
+// For a field of type "file", the file is uploaded before the form is submitted, and
+// the field's value is the ID of that upload (a transfer ID). A field of type "body"
+// is a file that is sent as the request body, with the other fields in the query.
 type Field struct {
 	Name, Label string
 	Type        string   // "textarea", "body" or an HTML input type; default: text
@@ -40,7 +42,7 @@ func Options(pairs ...string) (options []Option) {
 // validates the request. Call [Values.Err] after reading the fields.
 type Values struct {
 	Form   url.Values
-	Redact bool // replace secrets with a placeholder
+	Redact bool // replace secrets with a placeholder, for display in a curl command
 
 	err error
 }

@@ -70,7 +70,9 @@ export function patchChildren(current, next) {
   });
 }
 
-// A button is reused only for the same action, so that it cannot change while focused.
+// matchKey returns the key by which patchChildren pairs an existing node with a new one.
+// A button's key is the URL of its dialog, so that a focused button is never reused for
+// a different action.
 function matchKey(node) {
   return node.getAttribute?.("id") ?? node.dataset?.dialog ?? `${node.nodeName}.${node.classList?.[0]}`;
 }

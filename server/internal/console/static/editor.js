@@ -27,7 +27,8 @@ export function startEditor(form) {
   input.addEventListener("input", drawGutter);
   input.addEventListener("scroll", () => (gutter.scrollTop = input.scrollTop));
   input.addEventListener("change", () => {
-    // The default value is displayed only until the user types a name.
+    // Suggest the Compose file's top-level name as the app name. Setting the default
+    // value does not overwrite a name that the user has typed.
     const name = form.elements.app;
     if (!name.readOnly) name.defaultValue = input.value.match(/^name: *["']?([a-z0-9-]+)["']? *$/m)?.[1] ?? "";
   });

@@ -95,6 +95,9 @@ async function submit(form, submitter) {
   const content = await parseResponse(response);
   if (!response.ok && !$(".callout.error", content)) throw new Error(`HTTP status ${response.status}`);
   if ($("[data-preview]", content) && `${encode()}` !== `${body}`) return; // edited in the meantime
+  // An element with data-replace-form is a final result, such as a new token, that
+  // takes the place of the form. If the user has already closed the dialog, the
+  // attribute's value is shown as a toast instead. Token results leave it empty.
   const result = $("[data-replace-form]", content);
   if (!result) return showFeedback(form, content.childNodes);
   if (!form.isConnected) {

@@ -4,7 +4,9 @@
 import { $, element, errorText, request, sleep, timeFormats } from "./dom.js";
 
 const maxLines = 5000;
-const maxPositions = 60; // keeps the URL within the limits of common proxies
+// Number of instances whose resume position is sent when reconnecting. It keeps the
+// URL within the limits of common proxies.
+const maxPositions = 60;
 const silenceTimeoutMs = 45_000; // the server sends a keepalive every 15 seconds
 
 const view = $("#log-lines");

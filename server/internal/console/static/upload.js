@@ -1,9 +1,10 @@
-// Uploads the file of a form in chunks, which pass proxies that limit body sizes.
+// Uploads a form's file in chunks, so that proxies that limit the size of request
+// bodies do not reject it.
 
 import { $, element, errorText, request } from "./dom.js";
 
 const chunkTimeoutMs = 60_000;
-const transferIDs = new WeakMap(); // by file, so that submitting again resumes
+const transferIDs = new WeakMap(); // File to transfer ID, so that resubmitting resumes the upload
 
 // upload sends the file selected in input and stores its transfer ID in the hidden
 // field that follows. It stops with an error if the dialog is closed.

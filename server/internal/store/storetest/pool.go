@@ -86,7 +86,8 @@ func (s pooledSchema) recreate(url string) {
 	}
 }
 
-// deleteRows uses one statement, so that foreign keys do not dictate an order.
+// deleteRows empties the tables. It uses a single statement, so that foreign keys do
+// not dictate the order of the deletions.
 func (s pooledSchema) deleteRows() {
 	if clauses := s.deleteClauses(); clauses != "" {
 		s.exec("WITH " + clauses + " SELECT")

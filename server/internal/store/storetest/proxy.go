@@ -19,7 +19,7 @@ type Proxy struct {
 	URL string
 
 	mu                sync.Mutex
-	busConns          map[net.Conn]bool // the value reports whether it is frozen
+	busConns          map[net.Conn]bool // connections of package bus; true if frozen by FreezeBus
 	busBlocked        bool
 	dropNotifications bool
 	commitDelay       <-chan struct{}
@@ -93,7 +93,8 @@ func (p *Proxy) read(r io.Reader, typeBytes int) ([]byte, error) {
 	return message, err
 }
 
-// BlockBus closes the connections of package bus and refuses new ones.
+// BlockBus closes the connections on which package bus passes messages between
+// servers with LISTEN and NOTIFY, and refuses new ones.
 func (p *Proxy) BlockBus() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,7 +186,7 @@ func (p *Proxy) forwardResponses(client net.Conn, server io.Reader) {
 		drop := p.busConns[client] || p.dropNotifications && message[0] == 'A'
 		p.mu.Unlock()
 		if !drop {
-			_, _ = client.Write(message) // serve notices a closed connection
+			_, _ = client.Write(message) // Proxy.serve detects a closed connection
 		}
 	}
 }

@@ -141,7 +141,7 @@ type keyedEntries struct {
 
 	mu      sync.Mutex
 	entries map[cacheKey]*keyedEntry
-	writers map[cacheKey]int // writes that may or may not have committed yet
+	writers map[cacheKey]int // number of writes per key that may be committing
 }
 
 type keyedEntry struct {
@@ -177,7 +177,8 @@ func (c *keyedEntries) lookup(k cacheKey, now time.Time) (*keyedEntry, any) {
 	return e, e.value
 }
 
-// fill completes an empty entry from lookup.
+// fill stores value in the empty entry e that lookup returned, or removes the entry if
+// loading failed. It does nothing if e has been filled, replaced or removed since.
 func (c *keyedEntries) fill(k cacheKey, e *keyedEntry, value any, loaded bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,8 +239,8 @@ func (c *keyedEntries) beginWrite(changes []keyedChange) {
 	}
 }
 
-// endWrite undoes beginWrite. Unless each change is known to have committed once, it
-// discards the values.
+// endWrite undoes beginWrite. If committed is true, the transaction committed on its
+// first attempt and its changes are applied. Otherwise the values are discarded.
 func (c *keyedEntries) endWrite(changes []keyedChange, committed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -65,6 +65,8 @@ func (f *keyedFixture) set(value string, notify func(*store.Tx)) {
 
 func invalidateA(tx *store.Tx) { settingCache.Invalidate(tx, "a") }
 
+// applyMaxToA returns a function that sets the cached value of "a" to the greater of
+// its current value and to.
 func applyMaxToA(to string) func(*store.Tx) {
 	return func(tx *store.Tx) { settingCache.Apply(tx, "a", func(v string) string { return max(v, to) }) }
 }

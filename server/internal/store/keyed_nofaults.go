@@ -1,5 +1,0 @@
-//go:build !faults
-
-package store
-
-func verifyCacheHitsByDefault() bool { return false }
