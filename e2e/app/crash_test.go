@@ -52,7 +52,8 @@ var killMatrix = []struct {
 	{"remove with volumes", (*crashFixture).crashDuringVolumeRemoval, []string{"app removed", "volume removed"}},
 }
 
-// The package e2e/crash covers the crash points outside the agent's app reconciler.
+// killMatrix must include every crash point in the agent's app reconciler. Package
+// e2e/crash covers the other crash points.
 func TestKillMatrixCoversReconciler(t *testing.T) {
 	var tested []string
 	for _, row := range killMatrix {
@@ -118,13 +119,13 @@ type crashFixture struct {
 
 func newCrashFixture(t *testing.T) *crashFixture {
 	f := &crashFixture{Testbed: newProject(t, ""), t: t}
-	f.install()
+	f.deployFromScratch()
 	f.writeFileFromContainer()
 	return f
 }
 
-// install deploys the app to a node that does not have it.
-func (f *crashFixture) install() {
+// deployFromScratch deploys the app to a node that does not have it.
+func (f *crashFixture) deployFromScratch() {
 	f.version = f.writeNextVersion(0)
 	f.Beckon("deploy")
 	f.deployment, f.dbStarted = latestDeployment(f.Testbed, "ledger").ID, f.inspect("db", "StartedAt")
@@ -138,7 +139,8 @@ func (f *crashFixture) inspect(service, stateField string) string {
 	return f.Engine.Docker("inspect", "--format", "{{.State."+stateField+"}}", f.Container("ledger", service))
 }
 
-// writeNextVersion prepares a deploy, which fails unless exitCode is 0.
+// writeNextVersion writes the project files for the app's next version and returns
+// that version. Deploying it fails unless exitCode is 0.
 func (f *crashFixture) writeNextVersion(exitCode int) string {
 	version := strconv.Itoa(len(f.migrations) + 1)
 	f.Write("compose.yaml", fmt.Sprintf(crashCompose, version, exitCode))
@@ -211,7 +213,7 @@ func (f *crashFixture) crashDuringRestart(point string) {
 func (f *crashFixture) crashDuringRemove(point string) {
 	f.runCLIWithAgentCrash(point, true, "app", "remove", "ledger")
 	f.expectRemoved()
-	f.install()
+	f.deployFromScratch()
 	f.expectRunning()
 }
 
@@ -220,7 +222,7 @@ func (f *crashFixture) crashDuringVolumeRemoval(point string) {
 	f.expectRemoved()
 	expectEqual(f.t, "volumes", f.Engine.Docker("volume", "ls", "--quiet"), "")
 	f.migrations, f.starts = nil, nil
-	f.install()
+	f.deployFromScratch()
 	expectEqual(f.t, "files", f.Exec("ledger", "web", "ls -A /site | xargs"), "a b")
 	f.writeFileFromContainer()
 	f.expectRunning()

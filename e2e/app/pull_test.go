@@ -23,7 +23,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// addRandomLayer gives the next images a top layer of size bytes.
+// addRandomLayer adds a top layer of size random bytes to the images that are pushed
+// afterward.
 func (r *testRegistry) addRandomLayer(size int64) {
 	layer, err := random.Layer(size, types.DockerLayer)
 	if err != nil {

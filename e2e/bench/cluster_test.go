@@ -31,7 +31,8 @@ import (
 // setupConcurrency is the number of nodes that join or connect concurrently.
 const setupConcurrency = 16
 
-// server is a running Beckon server or baseline server.
+// server is a running Beckon server, or a running baseline server: the minimal
+// implementation in ./baselineserver that the benchmarks compare Beckon with.
 type server struct {
 	process
 	postgres postgresDatabase

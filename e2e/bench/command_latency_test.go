@@ -36,7 +36,7 @@ func BenchmarkCommandLatency(b *testing.B) {
 		a := startAgent(b, s)
 		sent := map[string]time.Time{}
 		var baseline []time.Duration
-		stop := s.measure(b) // for the profile
+		stop := s.measure(b) // only to record a profile, if profiling is enabled
 		for i := range warmUpCommands + measuredCommands {
 			sleepWithJitter()
 			elapsed := minimal.timeCommand(b)
@@ -52,7 +52,7 @@ func BenchmarkCommandLatency(b *testing.B) {
 		}
 		stop()
 		beckon := a.ackLatencies(b, sent)
-		add := func(p int, target float64) {
+		addPercentileResult := func(p int, target float64) {
 			results.add(b, result{
 				name: fmt.Sprintf("Command latency from POST to ack, p%d", p),
 				unit: "ms", metric: fmt.Sprintf("p%d-ms", p), target: target,
@@ -60,8 +60,8 @@ func BenchmarkCommandLatency(b *testing.B) {
 				baselineName: "Minimal server and agent (3 round trips, 4 commits)",
 			})
 		}
-		add(50, 2)
-		add(99, 0)
+		addPercentileResult(50, 2)
+		addPercentileResult(99, 0)
 	})
 }
 

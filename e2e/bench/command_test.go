@@ -13,9 +13,10 @@ import (
 )
 
 // BenchmarkCommand measures commands that are queued, delivered, acked and
-// completed, with each step committed before its response. Each has an
-// idempotency key and notifies an open stream. The baseline serves the same four
-// requests, commits the same rows and computes two signatures; it has no streams.
+// completed, with each step committed before its response. Each command has an
+// idempotency key and causes a notification on the node's event stream. The baseline is
+// a minimal server that serves the same four requests, commits the same rows and
+// computes two signatures, but has no event streams.
 func BenchmarkCommand(b *testing.B) {
 	forEachBackend(b, func(b *testing.B, db backend) {
 		minimal, minimalNodes := startCommandBaseline(b, db, workers)

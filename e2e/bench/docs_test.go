@@ -70,7 +70,8 @@ func filter(records []record, include func(record) bool) []record {
 	return slices.DeleteFunc(slices.Clone(records), func(r record) bool { return !include(r) })
 }
 
-// renderDocs returns the new page and its charts by their path within docs.
+// renderDocs returns the content of the updated performance.md and of its charts, keyed
+// by path relative to the docs directory.
 func renderDocs(page string, records []record) (files map[string]string, err error) {
 	files = map[string]string{}
 	files["performance.md"] = sectionPattern.ReplaceAllStringFunc(page, func(section string) string {

@@ -49,10 +49,10 @@ func BenchmarkGatedRollout(b *testing.B) {
 			s := startServer(b, sqlite)
 			m.fleet = startFleet(b, s, s.join(b, m.current.nodes), 0)
 			m.ensureDeployed()
-			// Send fewer latency probe writes in the smaller fleet, where they would
-			// inflate the CPU time per node.
+			// In the smaller fleet, send the writes that measure latency less often,
+			// because they would inflate the CPU time per node.
 			m.writeInterval = 100 * time.Millisecond * time.Duration(slices.Max(config.fleetSizes)/len(m.agents))
-			m.operation("Gated rollout", 1.3, time.Now(), func() { m.deploy(api.RolloutPolicy{}.WithDefaults()) })
+			m.measureOperation("Gated rollout", 1.3, time.Now(), func() { m.deploy(api.RolloutPolicy{}.WithDefaults()) })
 		})
 	})
 }
@@ -84,11 +84,12 @@ type fleetBenchmark struct {
 	*fleet
 	current, previous, smallest fleetResults
 	isLargest                   bool
-	writeInterval               time.Duration // between the latency probe writes during an operation
+	writeInterval               time.Duration // between the writes that measure latency during an operation
 }
 
-// add records results. A result that has no baseline is compared with the same result
-// in smaller, if there is one. Targets apply only to the largest fleet.
+// add records results. A result that has no baseline is compared with the result of
+// the same name from the smaller fleet, if there is one. Targets apply only to the
+// largest fleet.
 func (m *fleetBenchmark) add(smaller fleetResults, rows ...result) {
 	for _, r := range rows {
 		m.current.values[r.name] = r.value
@@ -186,12 +187,12 @@ func (u usage) percent(cpu time.Duration) float64 { return 100 * cpu.Seconds() /
 // rollout replaces the app's revision on every node.
 func (m *fleetBenchmark) rollout() {
 	m.ensureDeployed()
-	m.operation("Rollout", 1.3, time.Now(), func() { m.deploy(noHealthWait) })
+	m.measureOperation("Rollout", 1.3, time.Now(), func() { m.deploy(noHealthWait) })
 }
 
 // batch sends a command to all nodes at once.
 func (m *fleetBenchmark) batch() {
-	m.operation("Batch", 0, time.Now(), func() {
+	m.measureOperation("Batch", 0, time.Now(), func() {
 		c := stopCommand("", 0)
 		m.waitForBatch(callOperator(m.fleet, api.CreateBatch, api.CreateBatchRequest{
 			WriteOptions: c.WriteOptions, Labels: nodeLabels, Kind: c.Kind, Payload: c.Payload,
@@ -203,7 +204,7 @@ func (m *fleetBenchmark) batch() {
 func (m *fleetBenchmark) stop() {
 	m.ensureDeployed()
 	m.deployed = false
-	m.operation("App stop", 0, time.Now(), func() {
+	m.measureOperation("App stop", 0, time.Now(), func() {
 		req := api.ChangeAppRequest{WriteOptions: writeOptions(0), App: "web"}
 		m.waitForBatch(callOperator(m.fleet, api.StopApp, req).Batch.ID)
 	})
@@ -220,12 +221,12 @@ func (m *fleetBenchmark) restart() {
 	m.add(m.previous, result{
 		name: "Restart: time until the server is ready", unit: "s", metric: "downtime-s", value: time.Since(start).Seconds(),
 	})
-	m.operation("Reconnect", 0, start, func() { m.waitConnected(stopped) })
+	m.measureOperation("Reconnect", 0, start, func() { m.waitConnected(stopped) })
 }
 
-// operation measures a fleet-wide operation, including the heartbeats during it.
-// It fails if the server has declared a node offline after since.
-func (m *fleetBenchmark) operation(name string, cpuTarget float64, since time.Time, fn func()) {
+// measureOperation measures the fleet-wide operation fn, including the heartbeats
+// during it. It fails if the server declared any node offline after the time since.
+func (m *fleetBenchmark) measureOperation(name string, cpuTarget float64, since time.Time, fn func()) {
 	m.check(os.WriteFile("/proc/"+m.pid+"/clear_refs", []byte("5"), 0)) // resets the peak RSS
 	shed, failed := m.stats.shed.Load(), m.stats.failed.Load()
 	var u usage

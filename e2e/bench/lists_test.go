@@ -14,14 +14,16 @@ import (
 
 const (
 	maxPageBytes = 300_000
-	listTarget   = 2
+	// listTarget is the highest acceptable ratio of the response time with the largest
+	// fleet to the response time with the smallest.
+	listTarget = 2
 )
 
 type page struct {
 	name, path string
-	want       string // text that the response must contain
-	target     float64
-	summary    bool // the page summarizes the fleet, so it may be slower after a change
+	want       string  // text that the response must contain
+	target     float64 // see listTarget; 0 for no target
+	summary    bool    // the page summarizes the fleet, so it may be slower after a change
 }
 
 func (p page) metric() string {
@@ -44,7 +46,7 @@ var pages = []page{
 func (m *fleetBenchmark) lists() {
 	m.ensureDeployed()
 	browser := m.signIn()
-	defer m.measure(m.b)() // for the profile
+	defer m.measure(m.b)() // saves the server's profiles if profiling is enabled
 	median := func(p page, samples int, before func()) float64 {
 		var durations []time.Duration
 		for range samples {
@@ -65,7 +67,7 @@ func (m *fleetBenchmark) lists() {
 		})
 		if p.summary {
 			m.add(m.smallest, result{
-				name: p.name + afterChange, unit: "ms", metric: metric + "-changed-ms", target: p.target,
+				name: p.name + afterChangeSuffix, unit: "ms", metric: metric + "-changed-ms", target: p.target,
 				value: median(p, 15, func() {
 					_, err := m.createJoinToken() // adds a pending node
 					m.check(err)

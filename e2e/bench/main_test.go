@@ -53,9 +53,9 @@ type settings struct {
 	fleetSizes []int         // BENCH_NODES, in ascending order
 	window     time.Duration // BENCH_WINDOW: how long to measure an idle process
 	server     string        // BENCH_SERVER: a binary to use instead of building the server
-	profileDir string        // BENCH_PROFILE
-	jsonFile   string        // BENCH_JSON
-	updateDocs bool          // BENCH_DOCS
+	profileDir string        // BENCH_PROFILE: directory for the server's CPU and heap profiles
+	jsonFile   string        // BENCH_JSON: output file
+	updateDocs bool          // BENCH_DOCS: write the results to the documentation
 }
 
 func parseSettings(getenv func(string) string) (settings, error) {

@@ -102,8 +102,8 @@ func newWireGuardKey(b *testing.B) *ecdh.PrivateKey {
 	return key
 }
 
-// serveZeros takes the place of Caddy on the only port that the mesh admits. It
-// responds to GET /zeros with an endless stream.
+// serveZeros takes the place of Caddy on the only port that the mesh's firewall allows.
+// It responds to GET /zeros with an endless stream.
 func serveZeros(b *testing.B, n *testbed.MeshNode) {
 	listener, err := n.Host.Listen(fmt.Sprint(":", api.MeshProxyPort))
 	check(b, err)
@@ -141,9 +141,9 @@ func downloadRate(b *testing.B, from *testbed.MeshNode, ip string) float64 {
 	return float64(total) * 8 / 1e6 / time.Since(start).Seconds()
 }
 
-// BenchmarkMeshAddNode counts the documents that are fetched when the mesh is
-// enabled on one more node. Two gateways serve all of the simulated nodes. It fails
-// if any node other than those three fetches a document.
+// BenchmarkMeshAddNode counts the peers and routes documents that agents fetch when the
+// mesh is enabled on one more node. Two gateways serve all of the simulated nodes. It
+// fails if any node other than the gateways and the new node fetches a document.
 func BenchmarkMeshAddNode(b *testing.B) {
 	const size, gateways, additions = 1000, 2, 5
 	s := startServer(b, sqlite)
@@ -237,7 +237,7 @@ func (m *simulatedMesh) observe(c api.Cursors) {
 }
 
 // runMesh fetches the peers and routes documents when their cursors change, and
-// confirms the peers.
+// reports to the server that it has applied the peers.
 func (a *simulatedAgent) runMesh(ctx context.Context, publicKey string) error {
 	var peers api.PeersDocument
 	var routes api.RoutesDocument

@@ -31,8 +31,8 @@ func forEachBackend(b *testing.B, fn func(*testing.B, backend)) {
 	}
 }
 
-// postgresDatabase is a temporary database in a cluster on this machine. The
-// zero value stands for SQLite.
+// postgresDatabase is a temporary database in a PostgreSQL cluster on this machine.
+// The zero value means that the server uses SQLite instead.
 type postgresDatabase struct {
 	url        string
 	postmaster string // PID

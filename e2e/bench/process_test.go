@@ -63,8 +63,8 @@ func (p process) waitForOutput(b *testing.B, pattern *regexp.Regexp) (submatch s
 }
 
 // cpuTime returns the user and system time of the process, with nanosecond
-// resolution. Summing live threads is enough because Go does not exit idle
-// ones.
+// resolution. It sums the threads that still exist, which is enough because the Go
+// runtime does not terminate idle threads.
 func (p process) cpuTime(b *testing.B) time.Duration { return cpuTime(b, p.pid) }
 
 func cpuTime(b *testing.B, pid string) time.Duration {

@@ -17,11 +17,11 @@ const idleClientBaseline = "Client with one idle TLS connection"
 
 // Names of the results that the charts show.
 const (
-	idleCPU      = "CPU of an idle fleet with metrics history"
-	idleMemory   = "Server memory"
-	nodeListPage = "Node list page"
-	statusPage   = "Status"
-	afterChange  = ", after a change"
+	idleCPU           = "CPU of an idle fleet with metrics history"
+	idleMemory        = "Server memory"
+	nodeListPage      = "Node list page"
+	statusPage        = "Status"
+	afterChangeSuffix = ", after a change"
 )
 
 // result is a measurement of Beckon, usually with a baseline.
@@ -34,7 +34,7 @@ type result struct {
 	baseline       float64
 	baselineName   string // empty if there is no baseline
 	higherIsBetter bool
-	target         float64 // highest acceptable ratio, or 0
+	target         float64 // highest acceptable record.Ratio, or 0 for no target
 }
 
 // record is a result as it is printed and stored.

@@ -46,14 +46,14 @@ type simulatedAgent struct {
 	stats  *agentStats
 	noop   bool          // the server is the no-op baseline, whose responses are empty
 	phase  time.Duration // offset of the heartbeats within their interval
-	offset int64         // spreads the fleet's metrics samples over the heartbeats
+	offset int64         // staggers which heartbeats carry a metrics sample, across agents
 	wakeup chan struct{} // wakes runCommands
 	resume chan struct{} // ends the backoff of runStream
 	mesh   simulatedMesh
 
-	seq           int64 // owned by runHeartbeats
-	cursor        atomic.Int64
-	lastSeq       atomic.Int64
+	seq           int64        // number of the last heartbeat; owned by runHeartbeats
+	cursor        atomic.Int64 // version of the command queue at the last fetch
+	lastSeq       atomic.Int64 // sequence number of the last fetched command
 	streaming     atomic.Bool
 	lastHeartbeat atomic.Int64 // Unix nanoseconds
 
@@ -123,7 +123,7 @@ func (a *simulatedAgent) sendHeartbeat(ctx context.Context) error {
 	hello := a.seq == 0
 	for failures := 1; ; {
 		a.seq++
-		res, err := attempt(ctx, a, heartbeatTimeout, api.Heartbeat, a.heartbeatRequest(a.seq, hello))
+		res, err := callOnce(ctx, a, heartbeatTimeout, api.Heartbeat, a.heartbeatRequest(a.seq, hello))
 		if err != nil {
 			if err := a.backOff(ctx, err, failures, nil); err != nil {
 				return fmt.Errorf("send heartbeat: %w", err)
@@ -153,7 +153,7 @@ func (a *simulatedAgent) sendHeartbeat(ctx context.Context) error {
 	}
 }
 
-// runHeartbeats sends a heartbeat at the agent's phase of each interval.
+// runHeartbeats sends one heartbeat per interval, a.phase after the interval starts.
 func (a *simulatedAgent) runHeartbeats(ctx context.Context) error {
 	for {
 		elapsed := time.Duration(time.Now().UnixNano()) - a.phase
@@ -166,6 +166,8 @@ func (a *simulatedAgent) runHeartbeats(ctx context.Context) error {
 	}
 }
 
+// observe records the config digest from the server's cursors (version numbers), and
+// wakes the loops that have something new to fetch.
 func (a *simulatedAgent) observe(c api.Cursors) {
 	a.mu.Lock()
 	a.configDigest = cmp.Or(c.Config, a.configDigest)
@@ -298,8 +300,8 @@ func (a *simulatedAgent) report(ctx context.Context) error {
 	return err
 }
 
-// attempt sends a request once.
-func attempt[Req, Res any](
+// callOnce sends a request once.
+func callOnce[Req, Res any](
 	ctx context.Context, a *simulatedAgent, timeout time.Duration, e api.Endpoint[Req, Res], req Req,
 ) (Res, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -314,7 +316,7 @@ func attempt[Req, Res any](
 // call retries a request until the server accepts or permanently rejects it.
 func call[Req, Res any](ctx context.Context, a *simulatedAgent, e api.Endpoint[Req, Res], req Req) (Res, error) {
 	for failures := 1; ; failures++ {
-		res, err := attempt(ctx, a, requestTimeout, e, req)
+		res, err := callOnce(ctx, a, requestTimeout, e, req)
 		if err == nil {
 			return res, nil
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// fleetTimeout bounds the measurements on one fleet.
+// fleetTimeout limits the total duration of the benchmarks that run on one fleet.
 const fleetTimeout = 30 * time.Minute
 
 // fleet is a server with simulated agents.
@@ -133,7 +133,7 @@ func (f *fleet) countOffline(since time.Time) int {
 	for decoder, n := json.NewDecoder(stream), 0; ; n++ {
 		var e api.Event
 		err := decoder.Decode(&e)
-		if errors.Is(err, io.EOF) && n > 0 { // every operation causes events
+		if errors.Is(err, io.EOF) && n > 0 { // an empty list is an error: every operation causes events
 			return len(offline)
 		}
 		f.check(err)

@@ -29,8 +29,8 @@ func newPrivateRepo(t *testing.T, b *testbed.Testbed) *gitserver.Repo {
 	return repo
 }
 
-// notify sends the webhook request for a push to main and checks its status.
-func notify(t *testing.T, b *testbed.Testbed, repo *gitserver.Repo, secret string, wantStatus int) {
+// sendPushWebhook sends the webhook request for a push to main and checks its status.
+func sendPushWebhook(t *testing.T, b *testbed.Testbed, repo *gitserver.Repo, secret string, wantStatus int) {
 	t.Helper()
 	hook := testfleet.Must(b.Server, api.GetWebhook, api.AppRequest{App: "shop"})
 	url := b.Server.URL + "/api/v1/webhooks/" + hook.ID
@@ -62,8 +62,8 @@ func TestPushIsBuiltOnOneNodeAndRunsOnAnother(t *testing.T) {
 	commit := repo.Commit("Move the shop", map[string]string{
 		"compose.yaml": composeFile("shop", 8081), "web/index.html": "v2",
 	})
-	notify(t, builder, repo, "not-the-webhook-secret", http.StatusUnauthorized)
-	notify(t, builder, repo, webhookSecret, http.StatusAccepted)
+	sendPushWebhook(t, builder, repo, "not-the-webhook-secret", http.StatusUnauthorized)
+	sendPushWebhook(t, builder, repo, webhookSecret, http.StatusAccepted)
 	site.WaitForResponse(8081, "v2")
 	build := waitForBuild(t, builder, "shop", api.BuildSucceeded)
 	if build.Revision != 2 || build.Commits[0].Hash != commit || build.Tasks[0].Node != "node-1" {
@@ -80,7 +80,7 @@ func TestPushIsBuiltOnOneNodeAndRunsOnAnother(t *testing.T) {
 	}
 }
 
-func TestPrivateRepositoryLeavesNoTrace(t *testing.T) {
+func TestPrivateRepositoryBuildLeaksNoSecrets(t *testing.T) {
 	b := newNode(t)
 	b.Engine.ImportNginx(api.DefaultServerImage)
 	repo := newPrivateRepo(t, b)

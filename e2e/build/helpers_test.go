@@ -25,7 +25,8 @@ import (
 
 func TestMain(m *testing.M) { suite.Main(m) }
 
-// newNode returns a server and node-1, for a test that runs only in make test-full.
+// newNode starts a server and one node, named node-1. It marks the test as parallel,
+// and skips it unless the full suite is running (make test-full).
 func newNode(t *testing.T) *testbed.Testbed {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
@@ -68,8 +69,8 @@ func writeShop(b *testbed.Testbed, text string, instructions ...string) {
 	b.Write("web/index.html", text)
 }
 
-// noise returns incompressible data.
-func noise(size int) string {
+// randomData returns incompressible data.
+func randomData(size int) string {
 	data := make([]byte, size)
 	rand.Read(data)
 	return string(data)
@@ -79,7 +80,8 @@ func listBuilds(b *testbed.Testbed, app string) []api.Build {
 	return testfleet.Must(b.Server, api.ListBuilds, api.ListBuildsRequest{App: app}).Items
 }
 
-// waitForBuild waits until the app's latest build has a state, and returns it.
+// waitForBuild waits until the app's latest build is in the given state, and
+// returns the build.
 func waitForBuild(t *testing.T, b *testbed.Testbed, app string, state api.BuildState) (build api.Build) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("the build of %s to be %s", app, state), func() error {

@@ -13,7 +13,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// startEndlessBuild starts a build of app whose step runs "sleep MARKER".
+// startEndlessBuild starts a build of app whose step runs "sleep MARKER". marker is a
+// large number of seconds that is unique to the test, so that waitForStepToExit can
+// find the process.
 func startEndlessBuild(t *testing.T, b *testbed.Testbed, app string, marker int, flags ...string) {
 	t.Helper()
 	b.Write(app+"/Dockerfile", dockerfile(fmt.Sprintf("RUN echo step-$((1+1)) && sleep %d", marker)))

@@ -77,7 +77,7 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	}
 	for _, tc := range []struct{ image, wantBuild, wantRun string }{
 		{inspect("{{.Config.Image}}"), "not allowed", "reserved"},
-		{inspect("{{.Image}}"), "not allowed", "cannot reach the registry"}, // an ID counts as a name to pull
+		{inspect("{{.Image}}"), "not allowed", "cannot reach the registry"}, // the image ID is treated as a name to pull
 		{task.Image, "limited to these apps", "limited to these apps"},
 	} {
 		one.Write("blog/Dockerfile", fmt.Sprintf("FROM %s\nRUN cat /www/index.html\n", tc.image))
@@ -87,10 +87,12 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	}
 }
 
-func TestOnlyTheEngineCanUseTheAgentsEndpoint(t *testing.T) {
+// During a pull, the agent serves the image to the container engine from a local
+// registry endpoint. Other local users and containers must not be able to read it.
+func TestOnlyDockerCanUseAgentRegistryEndpoint(t *testing.T) {
 	_, site := newBuilderAndSite(t)
 	writeShop(site.Testbed, "v1")
-	site.Write("web/data", noise(2<<20))
+	site.Write("web/data", randomData(2<<20))
 	paused := make(chan struct{})
 	resume := sync.OnceFunc(func() { close(paused) })
 	defer resume()

@@ -16,7 +16,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// alterLayers forwards blobs, and passes the content of each large one to write.
+// alterLayers returns a proxy handler for blob downloads. It forwards blobs of up to
+// 1 MiB unchanged, and calls write to produce the response body for larger ones.
 func alterLayers(write func(w http.ResponseWriter, content []byte)) faultnet.Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
 		res, err := next.RoundTrip(r)
@@ -41,7 +42,7 @@ func alterLayers(write func(w http.ResponseWriter, content []byte)) faultnet.Han
 // No response carries more than 1 MiB, so the pull can finish only by resuming.
 func TestInterruptedPullResumes(t *testing.T) {
 	_, site := newBuilderAndSite(t)
-	data := noise(6 << 20)
+	data := randomData(6 << 20)
 	writeShop(site.Testbed, "v1")
 	site.Write("web/data", data)
 	var cuts atomic.Int64
@@ -61,7 +62,7 @@ func TestInterruptedPullResumes(t *testing.T) {
 func TestInterruptedPushResumes(t *testing.T) {
 	site := newNode(t).AddProxiedNode("site")
 	writeShop(site.Testbed, "v1")
-	site.Write("web/data", noise(4<<20))
+	site.Write("web/data", randomData(4<<20))
 	var chunks atomic.Int64
 	forward := faultnet.RewriteBody(func(body []byte) []byte { return body })
 	site.Proxy.Faults.Inject(api.PutBuildBlob, func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
@@ -92,7 +93,7 @@ func TestTamperedLayerIsRejected(t *testing.T) {
 		w.Write(content)
 	}))
 	writeShop(site.Testbed, "v2")
-	site.Write("web/data", noise(2<<20))
+	site.Write("web/data", randomData(2<<20))
 	site.BeckonFails("modified in transit", "deploy")
 	if got := site.Container("shop", "web"); got != running {
 		t.Errorf("container = %s, want %s", got, running)

@@ -10,8 +10,8 @@ import (
 // usageLine captures a command and, if it only groups subcommands, " COMMAND".
 var usageLine = regexp.MustCompile(`(?m)^Usage: ([a-z0-9 -]+) \[OPTIONS\]( COMMAND$)?`)
 
-// Every command in the CLI reference must appear in a transcript. The CLI
-// packages test that the reference is up to date.
+// Every command in the CLI reference must appear in a transcript (a .txtar test
+// script). The CLI packages test that the reference is up to date.
 func TestEveryCommandHasTranscript(t *testing.T) {
 	t.Parallel()
 	transcripts := repofile.Read(t, "e2e/cli/testdata/*.txtar")

@@ -270,8 +270,8 @@ func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// startTwoServers starts each of the two servers unless it is running. The process
-// "server" is the first one.
+// startTwoServers starts whichever servers of a high-availability pair are not
+// running. Scripts refer to the first server as the process "server".
 func startTwoServers(ts *testscript.TestScript) {
 	s := stateOf(ts)
 	if s.fleet == nil {

@@ -101,7 +101,7 @@ func TestAgentUpgrade(t *testing.T) {
 	f.Beckon("db", "rotate-password", "orders")
 	f.Beckon("app", "restart", "shop")
 	f.WaitForStatus("client", api.AppRunning, 1)
-	f.running = f.workloads()
+	f.initialSnapshot = f.workloadSnapshot()
 
 	f.restartAgent(old)
 	f.checkWorkloads("downgrading the agent")

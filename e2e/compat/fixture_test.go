@@ -37,8 +37,8 @@ func releases(t *testing.T) (old, current release) {
 type fixture struct {
 	*testbed.Database
 	t *testing.T
-	// running is the result of workloads at the end of deployWorkloads.
-	running string
+	// initialSnapshot is the result of workloadSnapshot at the end of deployWorkloads.
+	initialSnapshot string
 }
 
 func newFixture(t *testing.T, server, agent release, cfg testbed.DatabaseConfig) *fixture {
@@ -178,12 +178,12 @@ func (f *fixture) deployWorkloads(agent release) {
 		"--route", "http://echo.test", "--env", "VERSION=1")
 	f.Beckon("deploy", "echo")
 	f.waitForEcho("1")
-	f.running = f.workloads()
+	f.initialSnapshot = f.workloadSnapshot()
 }
 
-// workloads describes the node's containers, processes and firewall rules. The
-// result changes if anything restarts, or if Caddy reloads.
-func (f *fixture) workloads() string {
+// workloadSnapshot describes the node's containers, processes and firewall rules.
+// The result changes if anything restarts, or if Caddy reloads.
+func (f *fixture) workloadSnapshot() string {
 	f.t.Helper()
 	var ids []string
 	for _, service := range []string{"migrate", "web", "psql", "beckon-postgres"} {
@@ -213,8 +213,8 @@ func (f *fixture) checkWorkloads(step string) {
 	if got := f.SQL("TABLE t"); got != "42" {
 		f.t.Fatalf("table = %q, want 42", got)
 	}
-	if got := f.workloads(); got != f.running {
-		f.t.Fatalf("workloads after %s:\n%s\n\nwant:\n%s", step, got, f.running)
+	if got := f.workloadSnapshot(); got != f.initialSnapshot {
+		f.t.Fatalf("workloads after %s:\n%s\n\nwant:\n%s", step, got, f.initialSnapshot)
 	}
 }
 

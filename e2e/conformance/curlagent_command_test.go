@@ -63,12 +63,12 @@ func TestCurlAgentRunsCommandAtMostOnce(t *testing.T) {
 	t.Parallel()
 	const stop = `"kind": "stop", "expires_at": "2026-11-30T09:27:56Z"`
 	for name, c := range map[string]struct {
-		document    string
+		document    string // JSON fields of the command, other than id and payload
 		payload     string // default: that of a stop command
 		forged      bool
 		noHook      bool
 		priorResult string // status and reason left on disk by a previous process
-		reject      string
+		reject      string // endpoint that the server rejects
 		requests    string // requests expected when the command is delivered twice
 		status      string // expected final status and reason
 		hook        int    // expected number of hook runs

@@ -35,7 +35,7 @@ type curlNode struct {
 	stateDir string
 	hookLog  string // file to which the hook logs its invocations
 	process  *proc.Process
-	starts   int
+	starts   int // number of calls to run, used to name log files
 }
 
 func newCurlNode(t *testing.T) *curlNode {

@@ -17,6 +17,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
+// Cross-site scripting payloads, which the console must display as plain text.
 const (
 	hostileHostname = `"><img src=x onerror=alert(1)>`
 	hostileLabel    = `note="><script>alert(2)</script>&amp;`
@@ -161,7 +162,8 @@ func (l *lifecycle) readLogs() {
 	l.expectLogs(hostileLogLine, "GET /shown")
 }
 
-// expectLogs waits for the last line and then compares all visible ones.
+// expectLogs waits for the last line of want to appear, and then checks that the visible
+// log lines equal want.
 func (l *lifecycle) expectLogs(want ...string) {
 	l.t.Helper()
 	const lines = `$$("#log-lines > *").map((row) => row.lastChild.textContent)`

@@ -16,7 +16,7 @@ const shopImage = "shop:1"
 
 // newFleetWithShopApp returns a browser that is not signed in, and a fleet that
 // has run the app "shop" for ten minutes on web-1 and web-2. web-3 went offline
-// during a restart.
+// after it acknowledged a command to restart the app.
 func newFleetWithShopApp(t *testing.T) (*fleet, *browser.Browser) {
 	testenv.SkipUnlessFull(t)
 	f := newFleet(t, 10*time.Minute, func(f *fleet) {

@@ -28,9 +28,9 @@ func (m fakeMeshTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case m.mesh == nil:
 	case r.URL.Path == api.Heartbeat.Path:
-		return sendWithEditedBody(r, m.next, func(beat *api.HeartbeatRequest) {
-			if beat.Health != nil {
-				beat.Health.Mesh = m.mesh.health.Load()
+		return sendWithEditedBody(r, m.next, func(heartbeat *api.HeartbeatRequest) {
+			if heartbeat.Health != nil {
+				heartbeat.Health.Mesh = m.mesh.health.Load()
 			}
 		})
 	case r.URL.Path == api.GetPeers.Path:

@@ -34,7 +34,8 @@ func (p fakeProxyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return p.next.RoundTrip(r)
 }
 
-// simulateDocument fetches a signed document and posts a report about it. It always
+// simulateDocument sends the agent's request for a signed configuration document, such
+// as its routes, and posts a status report as if the agent had applied it. It always
 // returns an error, so that the agent does not apply the document itself.
 func simulateDocument[Doc, Report any](
 	fetch *http.Request, next http.RoundTripper, reportPath string, report func(Doc) Report,

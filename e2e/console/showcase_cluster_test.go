@@ -10,8 +10,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
-// addClusters connects a healthy cluster, a stale one with a narrow scope and one that
-// awaits approval. They report until the test ends. It requires real time.
+// addClusters connects three fake Kubernetes clusters: a healthy one, one with a stale
+// inventory and a lower tier, and one that awaits approval. They report until the test
+// ends. It must run on the real clock, not the fake clock of synctest.
 func (s *showcase) addClusters() {
 	join := func(name, env string, approve bool) *fakekube.Agent {
 		a := fakekube.Join(s.T, simfleet.Must(s.Fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{
@@ -42,7 +43,7 @@ func (s *showcase) addClusters() {
 }
 
 // keepReporting reports every 15 seconds until the first error. An error is expected,
-// because the last scene restores a backup from before the cluster joined.
+// because the last screenshot scene restores a backup from before the cluster joined.
 func keepReporting(ctx context.Context, a *fakekube.Agent) {
 	for {
 		select {

@@ -66,7 +66,7 @@ type showcase struct {
 	upgradeID                     string
 	backupID, operationID         string
 	builds                        showcaseBuilds
-	backup                        []byte // predates some of the deployments
+	backup                        []byte // server backup taken before some of the deployments
 }
 
 func newShowcase(t *testing.T) *showcase {
@@ -189,7 +189,8 @@ volumes: {data: {}}`)
 	s.printLogs("example/shop:2.4.0")
 }
 
-// addDatabases takes five minutes.
+// addDatabases creates databases, backups and backup schedules, deletes one database
+// and starts an import that fails. It takes five minutes of fake time.
 func (s *showcase) addDatabases() {
 	for name, storage := range map[string]int64{"catalog": 0, "analytics": fakedb.UsedBytes, "legacy": 0} {
 		simfleet.Must(s.Fleet, api.CreateDatabase, api.CreateDatabaseRequest{

@@ -24,8 +24,9 @@ func (s *showcase) addRelease(version string) {
 	}
 }
 
-// upgradeAgents upgrades the web nodes and leaves an upgrade of the stores paused.
-// It takes 10 minutes.
+// upgradeAgents upgrades the agents of the nodes with role=web. It then starts an
+// upgrade of the nodes with role=store, which pauses because one node rolls back. It
+// takes 10 minutes on the fake clock.
 func (s *showcase) upgradeAgents() {
 	const version = "1.4.0"
 	defer func(end time.Time) { time.Sleep(time.Until(end)) }(time.Now().Add(10 * time.Minute))

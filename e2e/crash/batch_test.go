@@ -116,8 +116,9 @@ func (f *batchFixture) crashAndRetry(request func() error) {
 	}
 }
 
-// waitForBatch waits until a batch has the given state and counts. It then
-// checks the batch's events, if any are given.
+// waitForBatch waits until a batch has the given state, number of waiting nodes and
+// number of commands in each state. It then checks the batch's events, if any are
+// given.
 func (f *batchFixture) waitForBatch(
 	what, id string, state api.BatchState, waiting int, commands map[api.State]int, wantEvents ...string,
 ) {

@@ -43,10 +43,10 @@ type crashPoint struct{ process, name string }
 // operations are applied to one app in this order.
 var operations = []operation{
 	{"deploy", deploy, map[string]int{"create": 1, "start": 1}, api.DeploymentRunning},
-	{"restart", changeAppSender(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
+	{"restart", sendFuncFor(api.RestartApp), map[string]int{"start": 1, "die": 1}, api.DeploymentRunning},
 	{"update", deploy, replacementEvents, api.DeploymentRunning},
 	{"rollback", rollBack, replacementEvents, api.DeploymentRunning},
-	{"stop", changeAppSender(api.StopApp), map[string]int{"die": 1}, api.DeploymentStopped},
+	{"stop", sendFuncFor(api.StopApp), map[string]int{"die": 1}, api.DeploymentStopped},
 	{"remove", remove, map[string]int{"destroy": 1}, api.DeploymentRemoved},
 }
 
@@ -62,7 +62,8 @@ type operation struct {
 	wantState          api.DeploymentState
 }
 
-func changeAppSender[Res any](
+// sendFuncFor returns an operation's send function that calls endpoint e.
+func sendFuncFor[Res any](
 	e api.Endpoint[api.ChangeAppRequest, Res],
 ) func(*testfleet.Fleet, api.WriteOptions, string) error {
 	return func(fleet *testfleet.Fleet, w api.WriteOptions, app string) error {
@@ -143,7 +144,7 @@ type fixture struct {
 	crash      crashPoint
 	app        api.App
 	sent       int                 // number of commands sent for app
-	wantEvents map[string][]string // expected event kinds by subject
+	wantEvents map[string][]string // expected event kinds by subject (a command, deployment or rollout ID)
 }
 
 // appRuntime observes a node's instances independently of the agent.

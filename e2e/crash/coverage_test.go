@@ -21,7 +21,7 @@ func TestEveryCrashPointIsTested(t *testing.T) {
 	coveredElsewhere := append(repofile.ReconcilerCrashPoints(t), repofile.CrashPoints(t, "agent/internal/ingress")...)
 	// See TestVolumeCommandsSurviveAgentKills in e2e/database.
 	coveredElsewhere = append(coveredElsewhere, repofile.CrashPoints(t, "agent/internal/volumebackup")...)
-	// See the kill matrix in e2e/database.
+	// See TestKillMatrixCoversDatabases in e2e/database.
 	coveredElsewhere = append(coveredElsewhere, repofile.CrashPoints(t, "agent/internal/postgres")...)
 	// See TestUpgradeSurvivesKills in e2e/install.
 	coveredElsewhere = append(coveredElsewhere, repofile.UpgradeCrashPoints(t)...)

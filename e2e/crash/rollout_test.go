@@ -37,7 +37,8 @@ func TestControllerSurvivesCrashes(t *testing.T) {
 		return nil
 	})
 
-	// The request starts the first batch, so the crash follows the start of the second.
+	// The deploy request itself starts the first batch, so the server reaches the crash
+	// point just after it starts the second batch.
 	crashAfter(&f, rolloutAdvanced, api.DeployApp, api.DeployAppRequest{
 		App: "web",
 		AppDefinition: api.AppDefinition{

@@ -29,8 +29,8 @@ func TestHostileAppCannotAttackOtherApps(t *testing.T) {
 	attacker.Env = []string{"BECKON_TOKEN=" + testfleet.Must(b.Server, api.CreateOperatorToken,
 		api.CreateOperatorTokenRequest{Name: "evil", Scope: api.ScopeDeploy, Apps: []string{"evil"}}).Token}
 
-	attacker.claimDNSNames(victim)
-	attacker.redirectProbe()
+	attacker.tryDNSHijack(victim)
+	attacker.tryProbeRedirect()
 
 	evil := attacker.deployWeb("evil", `container_name: web
     x-beckon:
@@ -45,7 +45,7 @@ func TestHostileAppCannotAttackOtherApps(t *testing.T) {
 	b.spoofARP(evil, b.addressOf(evil, "shared"), b.addressOf(victim, "shared"))
 	b.expectResponse("after ARP spoofing on the database's network", "victim.test", "victim")
 
-	b.scanNode(evil, victim)
+	b.checkReachablePorts(evil, victim)
 }
 
 func (b isolationFixture) enableIngress() {
@@ -74,8 +74,10 @@ func (b isolationFixture) addressOf(container, owner string) string {
 	return b.inspect(container, fmt.Sprintf("{{(index .NetworkSettings.Networks %q).IPAddress}}", network))
 }
 
-// Docker's DNS server resolves the names of all containers that share a network.
-func (b isolationFixture) claimDNSNames(victim string) {
+// tryDNSHijack checks that an app cannot name its container after an external host.
+// Docker's DNS server resolves the names of all containers that share a network, so the
+// victim's lookups of that host would return the attacker's address.
+func (b isolationFixture) tryDNSHijack(victim string) {
 	b.t.Helper()
 	const name = "db.example.com"
 	for _, field := range []string{"container_name", "hostname"} {
@@ -90,9 +92,10 @@ func (b isolationFixture) claimDNSNames(victim string) {
 	}
 }
 
-// Docker ignores the ports of a container without a network, so host_ip can be any
-// address. The agent must not send readiness probes to that address.
-func (b isolationFixture) redirectProbe() {
+// tryProbeRedirect checks that an app cannot direct the agent's readiness probes to
+// another machine. Docker ignores the ports of a container without a network, so such
+// a container can claim to publish a port on any address.
+func (b isolationFixture) tryProbeRedirect() {
 	b.t.Helper()
 	listener, err := net.Listen("tcp", b.Engine.Network.GatewayIP+":0")
 	if err != nil {
@@ -117,8 +120,9 @@ services:
 	}
 }
 
-// spoofARP makes a container take over an address on one of its networks. Adding the
-// address stands in for a TCP stack on a raw socket, which any container can open.
+// spoofARP makes a container take over an address on one of its networks. The test
+// simply adds the address to the interface. A real attacker could get the same effect
+// by running a TCP stack on a raw socket, which any container can open.
 func (b isolationFixture) spoofARP(container, ownIP, targetIP string) {
 	b.t.Helper()
 	device := strings.Fields(b.inNetworkOf(container, "ip -oneline address show to "+ownIP))[1]
@@ -129,7 +133,7 @@ func (b isolationFixture) spoofARP(container, ownIP, targetIP string) {
 	}
 }
 
-func (b isolationFixture) scanNode(evil, victim string) {
+func (b isolationFixture) checkReachablePorts(evil, victim string) {
 	b.t.Helper()
 	if got := b.Shell("ss -Hltun | awk '{print $5}' | grep -v ^127 | sort | xargs"); got != "*:443 *:80" {
 		b.t.Errorf("the node listens on %q, want only HTTP and HTTPS", got)

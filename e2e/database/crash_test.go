@@ -20,8 +20,8 @@ import (
 // swapCrashPoint is the first crash point at which an app sees the new data.
 const swapCrashPoint = "database swapped"
 
-// The crash points of the agent's package postgres, by the command that reaches
-// them.
+// The crash points in agent/internal/postgres (named places where a test can kill the
+// agent), grouped by the command that reaches them.
 var (
 	createCrashPoints  = []string{"database container started", "database provisioned"}
 	replaceCrashPoints = []string{
@@ -43,9 +43,10 @@ func TestKillMatrixCoversDatabases(t *testing.T) {
 	}
 }
 
-// newLedger returns a node with the database "orders" and a client. The database
-// has a backup, which is also exported to orders.dump and has the given checksum.
-func newLedger(t *testing.T, rows int) (b *testbed.Database, checksum string) {
+// newLedgerDatabase returns a testbed with a client app and the database "orders",
+// whose ledger table has the given number of rows. It also returns the table's checksum.
+// The database has one backup, which is also exported to orders.dump.
+func newLedgerDatabase(t *testing.T, rows int) (b *testbed.Database, checksum string) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()
 	b = testbed.NewDatabase(t, suite.BinDir(t), testbed.DatabaseConfig{})
@@ -76,15 +77,16 @@ func expectNoScratchDatabase(t *testing.T, b *testbed.Database) {
 }
 
 // Wherever the agent is killed, the app sees entirely old or entirely new data. Rows
-// that it writes while the agent is down end up in the safety backup if they
-// precede the swap, and in the database otherwise.
+// that the app writes while the agent is down end up in the safety backup (the
+// automatic backup of the old data) if the new data has not been swapped in yet, and
+// in the restored database otherwise.
 func TestKillDuringRestoreAndImport(t *testing.T) {
 	for name, args := range map[string][]string{
 		"restore": {"db", "restore", "orders", "latest"},
 		"import":  {"db", "import", "orders", "orders.dump", "--replace"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, restored := newLedger(t, 100)
+			b, restored := newLedgerDatabase(t, 100)
 			for _, point := range replaceCrashPoints {
 				writeLedger(b, 1)
 				wantSafety, wantFinal := ledgerChecksum(b), restored
@@ -109,9 +111,10 @@ func TestKillDuringRestoreAndImport(t *testing.T) {
 	}
 }
 
-// The power fails after the load and after the swap.
+// A restore completes even if the power fails after the backup is loaded into the
+// scratch database, or after that database replaces the live one.
 func TestPowerFailureDuringRestore(t *testing.T) {
-	b, restored := newLedger(t, 100)
+	b, restored := newLedgerDatabase(t, 100)
 	for _, point := range []string{"database loaded", swapCrashPoint} {
 		writeLedger(b, 1)
 		out, err := b.RunWithAgentCrash(point, func() {
@@ -132,7 +135,7 @@ func TestPowerFailureDuringRestore(t *testing.T) {
 
 // Each round removes the database and recreates it from its final backup.
 func TestKillDuringRemoveAndCreate(t *testing.T) {
-	b, _ := newLedger(t, 100)
+	b, _ := newLedgerDatabase(t, 100)
 	for i, point := range removeCrashPoints {
 		writeLedger(b, 1)
 		want := ledgerChecksum(b)
@@ -157,7 +160,7 @@ func TestKillDuringRemoveAndCreate(t *testing.T) {
 }
 
 func TestTruncatedDumpChangesNothing(t *testing.T) {
-	b, _ := newLedger(t, 1000)
+	b, _ := newLedgerDatabase(t, 1000)
 	custom, err := os.ReadFile(filepath.Join(b.Dir, "orders.dump"))
 	if err != nil {
 		t.Fatal(err)

@@ -182,7 +182,7 @@ func TestDatabaseNetworkIsIsolated(t *testing.T) {
 	waitForRules()
 }
 
-func TestFeaturesFollowTheFirewall(t *testing.T) {
+func TestFeaturesAreDisabledWhileFirewallIsBroken(t *testing.T) {
 	b := newIsolationFixture(t)
 	doctor := func() string {
 		return b.Shell(fmt.Sprintf("%s doctor --state %s --docker %s --stream-duration 1s || true",
@@ -283,7 +283,7 @@ func TestSelfCheckLeavesNothingBehind(t *testing.T) {
 	expectNoProbes("after a crash")
 }
 
-func TestSelfCheckOnOtherNodes(t *testing.T) {
+func TestSelfCheckOnOtherEnginesAndNetworkSetups(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	for name, c := range map[string]struct {
 		kind      engine.Kind

@@ -18,7 +18,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// filesApp has a volume of each kind. Only the agent restarts its services.
+// filesApp is a Compose file with a volume of each kind. The web service has no restart
+// policy, so only the agent, and not Docker, can restart it.
 const filesApp = `
 name: files
 services:
@@ -187,7 +188,7 @@ func TestProcessDataBackupAndRestore(t *testing.T) {
 
 var volumeCrashPoints = []string{"volume staged", "volume suspended", "volume archived", "volume swapped"}
 
-func TestKillMatrixCoversVolumes(t *testing.T) {
+func TestEveryVolumeCrashPointIsTested(t *testing.T) {
 	for _, point := range repofile.CrashPoints(t, "agent/internal/volumebackup") {
 		if !slices.Contains(volumeCrashPoints, point) && point != "volume created" {
 			t.Errorf("no test kills the agent at crash point %q", point)
@@ -211,8 +212,9 @@ func TestVolumeCommandsSurviveAgentKills(t *testing.T) {
 	}
 	id := newestVolumeBackup(t, b, api.BackupManual)
 
-	// Files written while the agent is down end up in the safety backup if the restored
-	// data has not been swapped in yet, and in the volume otherwise.
+	// Files written while the agent is down end up in the safety backup (the backup that
+	// precedes a restore) if the restored data has not been swapped in yet, and in the
+	// volume otherwise.
 	for _, point := range volumeCrashPoints {
 		writeFiles(b, "/data")
 		wantSafety, wantFinal := describeFiles(b, "/data"), restored

@@ -15,14 +15,14 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/repofile"
 )
 
-// apiSource holds declarations, mostly of package api, that cannot be
-// enumerated at run time.
+// apiSource holds declarations, mostly of package api, that are parsed from the Go
+// source files because they cannot be enumerated at run time.
 type apiSource struct {
 	endpoints map[string]string   // success status by "METHOD /path"
 	values    map[string][]string // string constants by type name
 	limits    map[string]string   // numeric and duration constants by name
 
-	crashPoints map[string][]string // by process, "server" or "agent"
+	crashPoints map[string][]string // names of crash injection points, by process ("server" or "agent")
 }
 
 func parseAPI(t *testing.T) apiSource {

@@ -24,7 +24,7 @@ import (
 )
 
 // TestCurlExamples runs each command of every code block marked "test: curl".
-// Each document gets its own server, with Docker and an active node named web-1.
+// Each Markdown file gets its own server, with Docker and an active node named web-1.
 //
 // A shell comment may name a field in parentheses or backquotes, such as (token),
 // that the next command's response must contain. A JSON block right after the
@@ -68,7 +68,8 @@ func TestCurlExamples(t *testing.T) {
 
 var filePattern = regexp.MustCompile("(?m)^<!-- test: file (\\S+) -->\n```\\w+\n((?s:.*?))^```\n")
 
-// writeExampleFiles returns a new directory with the files that a document shows.
+// writeExampleFiles writes each block of text that is marked "test: file NAME" to a
+// new directory, and returns the directory.
 func writeExampleFiles(t *testing.T, text string) string {
 	t.Helper()
 	dir, files := t.TempDir(), fstest.MapFS{}

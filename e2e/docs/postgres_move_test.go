@@ -35,13 +35,13 @@ func TestMoveToPostgres(t *testing.T) {
 	m.populate(first)
 
 	first.Stop()
-	m.follow(first, "move the database")
+	m.runGuideBlock(first, "move the database")
 	m.start(first)
-	m.follow(first, "resume after the move")
+	m.runGuideBlock(first, "resume after the move")
 	m.verify(first)
 
 	first.Stop()
-	m.follow(first, "move the storage")
+	m.runGuideBlock(first, "move the storage")
 	m.start(first)
 	m.run(first, `cd "$BECKON_DATA" && rm -rf files registry releases transfers backups`)
 	m.verify(first)
@@ -65,7 +65,7 @@ type move struct {
 	t     *testing.T
 	dir   string // stands for /etc/beckon
 	guide markdown.Document
-	paths *strings.Replacer
+	paths *strings.Replacer // replaces the guide's paths and database URL with the test's
 
 	pin, backupID string
 }
@@ -96,7 +96,8 @@ func (m *move) populate(fleet *testfleet.Fleet) {
 	m.backupID = testfleet.Must(fleet, api.ListBackups, api.ListBackupsRequest{}).Items[0].ID
 }
 
-// verify checks, through c, that the node and everything from populate still work.
+// verify checks, through the given server, that the node and the data that populate
+// added still work.
 func (m *move) verify(fleet *testfleet.Fleet) {
 	m.t.Helper()
 	if pin := testfleet.Must(fleet, api.GetStatus, api.StatusRequest{}).CASHA256; pin != m.pin {
@@ -130,8 +131,8 @@ func (m *move) start(fleet *testfleet.Fleet) {
 	fleet.Start("")
 }
 
-// follow runs a code block of the guide.
-func (m *move) follow(fleet *testfleet.Fleet, name string) {
+// runGuideBlock runs the named code block of the guide.
+func (m *move) runGuideBlock(fleet *testfleet.Fleet, name string) {
 	m.t.Helper()
 	script := m.guide.Block("test: " + name)
 	if script == "" {

@@ -66,7 +66,7 @@ func latestRollout(b *testbed.Testbed) api.Rollout {
 	return testfleet.Must(b.Server, api.GetRollout, api.RolloutRequest{Rollout: "shop"})
 }
 
-func waitForCompletion(t *testing.T, b *testbed.Testbed) {
+func waitForRolloutToComplete(t *testing.T, b *testbed.Testbed) {
 	t.Helper()
 	wait.For(t, "the rollout to complete", func() error {
 		if r := latestRollout(b); r.State != api.RolloutCompleted {

@@ -71,7 +71,7 @@ func TestFailureRollsBackUpdatedNodes(t *testing.T) {
 	one.Edit("compose.yaml", "$$VERSION != broken", "$$NODE != node-2")
 	setVersion(one, "v2")
 	one.BeckonFails("node-2", "deploy", "--on-failure", "rollback")
-	waitForCompletion(t, one)
+	waitForRolloutToComplete(t, one)
 	waitForVersion("v1", one, two, three)
 	if n := countDeployments(one, 2); n != 2 {
 		t.Errorf("the bad revision reached %d nodes, want 2", n)
@@ -94,7 +94,7 @@ func TestRolloutResumesAfterAServerCrash(t *testing.T) {
 		one.Server.Start("")
 		waitForVersion("v1", n)
 	}
-	waitForCompletion(t, one)
+	waitForRolloutToComplete(t, one)
 	if n := countDeployments(one, 1); n != 3 {
 		t.Errorf("got %d deployments, want one for each of 3 nodes", n)
 	}

@@ -22,16 +22,16 @@ import (
 // longOutage exceeds the 30 seconds after which a silent node is offline.
 const longOutage = 45 * time.Second
 
-// failover is a fixture whose servers reach PostgreSQL through relays.
-type failover struct {
+// failoverFixture is a fixture whose servers reach PostgreSQL through relays.
+type failoverFixture struct {
 	*fixture
 	relays map[*testfleet.Server]*relay
 }
 
-func (f failover) killLeader()   { f.leader().Process.Kill() }
-func (f failover) killFollower() { f.other(f.leader()).Process.Kill() }
+func (f failoverFixture) killLeader()   { f.leader().Process.Kill() }
+func (f failoverFixture) killFollower() { f.otherServer(f.leader()).Process.Kill() }
 
-func (f failover) restartEverything() {
+func (f failoverFixture) restartEverything() {
 	for _, s := range f.Servers {
 		s.Process.Kill()
 		f.StartServer(s)
@@ -40,20 +40,20 @@ func (f failover) restartEverything() {
 	f.Postgres.Start()
 }
 
-func (f failover) crashPostgres() {
+func (f failoverFixture) crashPostgres() {
 	f.Postgres.Crash()
 	time.Sleep(longOutage)
 	f.Postgres.Start()
 }
 
-func (f failover) partitionLeader() {
+func (f failoverFixture) partitionLeader() {
 	relay := f.relays[f.leader()]
 	relay.stall(allSessions)
 	time.Sleep(longOutage)
 	relay.resume()
 }
 
-func (f failover) freezeLeader() {
+func (f failoverFixture) freezeLeader() {
 	p := f.leader().Process
 	f.must(p.Signal(syscall.SIGSTOP))
 	time.Sleep(longOutage)
@@ -66,19 +66,19 @@ func TestFaultsDuringRollout(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name  string
-		fault func(failover)
+		fault func(failoverFixture)
 		mode  haproxy.Mode
 	}{
-		{"kill the leader", failover.killLeader, haproxy.Passthrough},
-		{"kill the leader", failover.killLeader, haproxy.Termination},
-		{"kill the follower", failover.killFollower, haproxy.Passthrough},
-		{"kill each server and restart PostgreSQL", failover.restartEverything, haproxy.Termination},
-		{"crash PostgreSQL", failover.crashPostgres, haproxy.Passthrough},
-		{"partition the leader from PostgreSQL", failover.partitionLeader, haproxy.Passthrough},
-		{"freeze the leader", failover.freezeLeader, haproxy.Termination},
+		{"kill the leader", failoverFixture.killLeader, haproxy.Passthrough},
+		{"kill the leader", failoverFixture.killLeader, haproxy.Termination},
+		{"kill the follower", failoverFixture.killFollower, haproxy.Passthrough},
+		{"kill each server and restart PostgreSQL", failoverFixture.restartEverything, haproxy.Termination},
+		{"crash PostgreSQL", failoverFixture.crashPostgres, haproxy.Passthrough},
+		{"partition the leader from PostgreSQL", failoverFixture.partitionLeader, haproxy.Passthrough},
+		{"freeze the leader", failoverFixture.freezeLeader, haproxy.Termination},
 	} {
 		t.Run(test.name+" with "+string(test.mode), func(t *testing.T) {
-			f := failover{newFixture(t, test.mode), map[*testfleet.Server]*relay{}}
+			f := failoverFixture{newFixture(t, test.mode), map[*testfleet.Server]*relay{}}
 			for _, s := range f.Servers {
 				f.relays[s] = f.relayDatabase(s)
 			}
@@ -88,7 +88,7 @@ func TestFaultsDuringRollout(t *testing.T) {
 	}
 }
 
-func (f failover) rollOutDuring(fault func(failover)) {
+func (f failoverFixture) rollOutDuring(fault func(failoverFixture)) {
 	t, nodes := f.t, 3
 	for i := range nodes {
 		f.startNode(fmt.Sprint("web-", i+1))
@@ -186,9 +186,9 @@ func (f *fixture) expectRanOnce(name string, app processApp, want int) {
 	}
 }
 
-// expectOnlyOffline kills a node, and checks that it is the only one that has ever been
-// declared offline. By the time it is offline, any node that stopped sending heartbeats
-// earlier would be too.
+// expectOnlyOffline kills node n, and checks that no other node has ever been declared
+// offline. It waits until n is declared offline, because by then any node that stopped
+// sending heartbeats earlier would have been declared offline too.
 func (f *fixture) expectOnlyOffline(n *testfleet.Node) {
 	f.t.Helper()
 	f.expectCommandRuns(n.Name)
@@ -220,7 +220,7 @@ func (f *fixture) leader() (leader *testfleet.Server) {
 	return leader
 }
 
-func (f *fixture) other(s *testfleet.Server) *testfleet.Server {
+func (f *fixture) otherServer(s *testfleet.Server) *testfleet.Server {
 	return f.Servers[1-slices.Index(f.Servers, s)]
 }
 

@@ -21,14 +21,15 @@ import (
 
 func TestMain(m *testing.M) { suite.Main(m) }
 
-// fixture is a fleet of the servers a and b. Its nodes run apps as processes.
+// fixture is a fleet with two servers, a and b. Its nodes run apps as processes.
 type fixture struct {
 	*testfleet.Fleet
 	a, b *testfleet.Server
 	t    *testing.T
 }
 
-// newFixture returns stopped servers with a private PostgreSQL, for a parallel test of
+// newFixture returns a fixture whose servers are not started yet and share a private
+// PostgreSQL server. It marks the test as parallel, and skips it except under
 // make test-full. If mode is empty, there is no load balancer.
 func newFixture(t *testing.T, mode haproxy.Mode) *fixture {
 	t.Helper()
@@ -50,14 +51,14 @@ func newFixtureWith(t *testing.T, ha testfleet.HAConfig, operatorAddr string) *f
 	return &fixture{Fleet: fleet, a: fleet.Servers[0], b: fleet.Servers[1], t: t}
 }
 
-// via returns a view of f whose requests and nodes reach only s.
+// via returns a copy of f whose requests and nodes connect only to server s.
 func (f *fixture) via(s *testfleet.Server) *fixture {
 	view := *f
 	view.Fleet = f.Via(s)
 	return &view
 }
 
-// as returns a view of f that uses another operator token.
+// as returns a copy of f that uses another operator token.
 func (f *fixture) as(token string) *fixture {
 	view, fleet := *f, *f.Fleet
 	fleet.Token, view.Fleet = token, &fleet
@@ -159,8 +160,8 @@ func (f *fixture) expectWorkingApp(name, node string) {
 	f.expectGreeting(name)
 }
 
-// expectGreeting checks that an app of [fixture.expectWorkingApp] received its secret,
-// which the agent masks in the logs.
+// expectGreeting checks that an app deployed by [fixture.expectWorkingApp] received its
+// secret, which the agent masks in the logs.
 func (f *fixture) expectGreeting(app string) {
 	f.t.Helper()
 	if out := f.beckon("logs", app, "--tail", "all"); !strings.Contains(out, "greeting: ***") {

@@ -11,8 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// One server stages a rotation and the other finishes it. Neither restarts, and each has
-// a node that connects only to it.
+// One server stages a CA rotation and the other finishes it, without a restart of
+// either. Each server has one node that connects to that server only.
 func TestOnlineCARotation(t *testing.T) {
 	f := newFixture(t, "")
 	f.Start("")

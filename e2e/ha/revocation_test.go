@@ -17,7 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Server a revokes a node and a token that server b has cached and is streaming to.
+// A node and an operator token are revoked through server a. Server b, which has
+// cached both credentials, must reject their next requests and close their streams,
+// even if the PostgreSQL notifications about the revocation are lost.
 func TestRevocationReachesTheOtherServer(t *testing.T) {
 	for _, notifications := range []string{"working", "lost"} {
 		t.Run("notifications "+notifications, func(t *testing.T) {
@@ -139,7 +141,8 @@ func TestServerWithoutNotifications(t *testing.T) {
 	f.expectWorkingApp("shop", "web-1")
 }
 
-// expectNodeCount checks the counts of the server's status, which it caches.
+// expectNodeCount checks the total number of nodes in the status response, which
+// the server caches.
 func (f *fixture) expectNodeCount(want int) {
 	f.t.Helper()
 	got := 0

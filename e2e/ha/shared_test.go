@@ -69,9 +69,9 @@ func conditions(n api.Node) (text string) {
 	return text
 }
 
-// intercept starts a TLS-intercepting proxy and configures the servers, which must not be
+// startInterceptingProxy starts a TLS-intercepting proxy and configures the servers, which must not be
 // running yet, to send agents to it.
-func (f *fixture) intercept() *mitmproxy.Proxy {
+func (f *fixture) startInterceptingProxy() *mitmproxy.Proxy {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	f.must(err)
 	f.Flags = append(f.Flags, "--allow-signed", "--agent-url", "https://"+listener.Addr().String())
@@ -83,7 +83,7 @@ func (f *fixture) intercept() *mitmproxy.Proxy {
 // A proxy forwards a signed heartbeat to one server, and then replays it to both.
 func TestSignedRequestCannotBeReplayedToAnotherServer(t *testing.T) {
 	f := newFixture(t, "")
-	proxy := f.intercept()
+	proxy := f.startInterceptingProxy()
 	f.Start("")
 	f.startNode("web-1", "--proxy-ca", proxy.CA)
 
@@ -132,7 +132,7 @@ func forward(r *http.Request, body []byte, s *testfleet.Server) error {
 // the two servers.
 func TestInterceptingProxyAndPerRequestBalancing(t *testing.T) {
 	f := newFixture(t, haproxy.Termination)
-	proxy := f.intercept()
+	proxy := f.startInterceptingProxy()
 	f.Start("")
 	f.startNode("web-1", "--proxy-ca", proxy.CA)
 	f.expectWorkingApp("shop", "web-1")

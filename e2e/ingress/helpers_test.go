@@ -173,7 +173,7 @@ func (f *fixture) startLoad() (finish func() testbed.LoadResult) {
 			f.t.Errorf("%d requests failed, want 0:\n%s", n, strings.Join(r.Failures[:min(n, 20)], "\n"))
 		}
 		if got := f.caddyReloadCount(); got != reloads || got == 0 {
-			f.t.Errorf("configuration loads = %d, want the %d from before the load", got, reloads)
+			f.t.Errorf("configuration loads = %d, want the %d from before the requests started", got, reloads)
 		}
 		return r
 	}

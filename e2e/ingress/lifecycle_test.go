@@ -68,7 +68,7 @@ func TestServesWithoutAgentAndServer(t *testing.T) {
 	}
 }
 
-func TestExchangedAddressesNeverReachTheWrongApp(t *testing.T) {
+func TestSwappedContainerIPsDoNotMisrouteRequests(t *testing.T) {
 	f := newFixtureWithoutIngress(t)
 	f.enableIngress("--ingress-retry-timeout", "1s")
 	f.deploy("a", "VERSION=a", plainRoute("a.test"), "network_mode: bridge")
@@ -101,7 +101,7 @@ func TestExchangedAddressesNeverReachTheWrongApp(t *testing.T) {
 	f.waitForResponse("http://a.test", "200 a ")
 }
 
-func TestConditionsNameTheRemedy(t *testing.T) {
+func TestIngressFailuresReportCauseAndFix(t *testing.T) {
 	f := newFixtureWithoutIngress(t)
 	caddy := filepath.Join(f.PathDir, "caddy")
 	must(t, os.Rename(caddy, caddy+".new"))

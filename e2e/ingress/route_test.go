@@ -50,7 +50,7 @@ func TestRouting(t *testing.T) {
 	f.waitForResponse("http://any.shop.test", "404")
 }
 
-func TestThousandHostsLoadOnce(t *testing.T) {
+func TestThousandHostsCauseOneCaddyReload(t *testing.T) {
 	f := newFixture(t)
 	var routes []string
 	for i := range 1000 {

@@ -22,15 +22,17 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// installedFiles lists what an installation puts on a machine, apart from state.
+// installedFiles is a shell command that lists the files that an installation puts
+// on a machine, apart from state.
 const installedFiles = `find /etc /usr/local -name '*beckon*' ! -type d -o -path '/etc/beckon/*'`
 
-// agentPID prints the PID of the service's main process, or 0.
+// agentPID is a shell command that prints the PID of the agent's systemd service, or
+// 0 if it is not running.
 const agentPID = "systemctl show --property=MainPID --value beckon-agent"
 
-// startBuiltServer starts a server that bundles agent 1.0.0, with its agent
-// listener on ip. The bundled agent is its only release.
-func startBuiltServer(t *testing.T, ip string) *testfleet.Fleet {
+// startServerWithBundledAgent starts a server that bundles agent 1.0.0, with its
+// agent listener on ip. The bundled agent is its only release.
+func startServerWithBundledAgent(t *testing.T, ip string) *testfleet.Fleet {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(proc.FreeAddr(t))
 	addr := net.JoinHostPort(ip, port)
@@ -87,6 +89,8 @@ func waitForHeartbeat(t *testing.T, m *systemd.Machine) {
 	})
 }
 
+// waitForHello waits until the named node is online, has sent a hello (the agent's
+// description of itself) and satisfies ok.
 func waitForHello(t *testing.T, f *testfleet.Fleet, name string, ok func(api.Node) bool) {
 	t.Helper()
 	wait.For(t, "node "+name, func() error {
@@ -101,7 +105,7 @@ func waitForHello(t *testing.T, f *testfleet.Fleet, name string, ok func(api.Nod
 func TestInstallCommand(t *testing.T) {
 	t.Parallel()
 	host := systemd.NewHost(t)
-	f := startBuiltServer(t, host.Network.GatewayIP)
+	f := startServerWithBundledAgent(t, host.Network.GatewayIP)
 	newCommand := func(t *testing.T, name string) string {
 		return installCommand(t, f, api.CreateJoinTokenRequest{Name: name, AutoApprove: true})
 	}
@@ -133,7 +137,7 @@ func TestInstallCommand(t *testing.T) {
 		first := newCommand(t, m.Name)
 		m.Run(first)
 		pid := m.Run(agentPID)
-		other := startBuiltServer(t, host.Network.GatewayIP)
+		other := startServerWithBundledAgent(t, host.Network.GatewayIP)
 		second := installCommand(t, other, api.CreateJoinTokenRequest{Name: "moved", AutoApprove: true})
 		wantFailure(t, m, second, "node original of another fleet", "--rejoin")
 		wantExactly(t, m, agentPID, pid)
@@ -233,8 +237,9 @@ type interceptingProxy struct {
 
 const proxyPassword = "proxy-password"
 
-// startInterceptingProxy starts the only route from the host's machines to c, which
-// must listen on Network.ExternalIP. wrap may be nil, or modify decrypted traffic.
+// startInterceptingProxy starts a proxy through which the host's machines can reach
+// f's server. The server must listen on Network.ExternalIP, which the machines cannot
+// reach directly. If wrap is not nil, it can modify the decrypted traffic.
 func startInterceptingProxy(
 	t *testing.T, host *systemd.Host, f *testfleet.Fleet, wrap func(*http.Server),
 ) interceptingProxy {
@@ -265,7 +270,7 @@ func startInterceptingProxy(
 func TestInstallCommandThroughInterceptingProxy(t *testing.T) {
 	t.Parallel()
 	host := systemd.NewHost(t)
-	f := startBuiltServer(t, host.Network.ExternalIP)
+	f := startServerWithBundledAgent(t, host.Network.ExternalIP)
 
 	t.Run("installs without revealing secrets", func(t *testing.T) {
 		proxy := startInterceptingProxy(t, host, f, nil)

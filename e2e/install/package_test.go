@@ -63,7 +63,7 @@ func (p packageTest) run(script string, want ...string) string {
 	return out
 }
 
-func (p packageTest) equal(script, want string) {
+func (p packageTest) wantExactOutput(script, want string) {
 	p.t.Helper()
 	if got := p.run(script); got != want {
 		p.t.Errorf("%s: output is\n%s\nwant\n%s", script, got, want)
@@ -73,7 +73,7 @@ func (p packageTest) equal(script, want string) {
 // wantState checks a unit's state, such as "enabled active".
 func (p packageTest) wantState(unit, want string) {
 	p.t.Helper()
-	p.equal("echo $(systemctl show -P UnitFileState "+unit+") $(systemctl show -P ActiveState "+unit+")", want)
+	p.wantExactOutput("echo $(systemctl show -P UnitFileState "+unit+") $(systemctl show -P ActiveState "+unit+")", want)
 }
 
 func (p packageTest) waitForNode() {
@@ -89,7 +89,7 @@ func (p packageTest) contents() {
 		return "dpkg-deb --contents " + deb + " | while read mode owner size date time path; do " +
 			`case $mode in d*) ;; *) echo $mode $owner ${path#.};; esac; done`
 	}
-	p.equal(list("/old/beckon.deb"), `-rw------- root/root /etc/beckon/server.env
+	p.wantExactOutput(list("/old/beckon.deb"), `-rw------- root/root /etc/beckon/server.env
 -rwxr-xr-x root/root /usr/bin/beckon
 -rwxr-xr-x root/root /usr/lib/beckon/agents/beckon-agent-linux-`+runtime.GOARCH+`
 -rw-r--r-- root/root /usr/lib/systemd/system/beckon.service
@@ -98,14 +98,14 @@ func (p packageTest) contents() {
 -rw-r--r-- root/root /usr/share/doc/beckon/copyright
 -rw-r--r-- root/root /usr/share/fish/vendor_completions.d/beckon.fish
 -rw-r--r-- root/root /usr/share/zsh/vendor-completions/_beckon`)
-	p.equal(list("/old/beckon-agent.deb"), `-rwxr-xr-x root/root /usr/bin/beckon-agent
+	p.wantExactOutput(list("/old/beckon-agent.deb"), `-rwxr-xr-x root/root /usr/bin/beckon-agent
 -rw-r--r-- root/root /usr/lib/systemd/system/beckon-agent.service
 -rw-r--r-- root/root /usr/share/bash-completion/completions/beckon-agent
 -rw-r--r-- root/root /usr/share/doc/beckon-agent/copyright
 -rw-r--r-- root/root /usr/share/fish/vendor_completions.d/beckon-agent.fish
 -rw-r--r-- root/root /usr/share/zsh/vendor-completions/_beckon-agent`)
-	p.equal("dpkg-deb --info /old/beckon.deb conffiles", "/etc/beckon/server.env")
-	p.equal("dpkg-deb --field /old/beckon.deb Version", "0.0.0~dev+abc")
+	p.wantExactOutput("dpkg-deb --info /old/beckon.deb conffiles", "/etc/beckon/server.env")
+	p.wantExactOutput("dpkg-deb --field /old/beckon.deb Version", "0.0.0~dev+abc")
 }
 
 func (p packageTest) firstUse() {
@@ -122,13 +122,14 @@ func (p packageTest) firstUse() {
 }
 
 func (p packageTest) hardening() {
-	p.equal("systemd-analyze verify beckon.service", "")
+	p.wantExactOutput("systemd-analyze verify beckon.service", "")
 	p.run("systemd-analyze security --threshold=15 beckon.service") // exposure of at most 1.5
-	p.equal("stat --format %U /proc/$(systemctl show -P MainPID beckon) /var/lib/beckon", "beckon\nbeckon")
+	p.wantExactOutput("stat --format %U /proc/$(systemctl show -P MainPID beckon) /var/lib/beckon", "beckon\nbeckon")
 	p.run("cat /proc/$(systemctl show -P MainPID beckon)/status",
 		"CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2")
 
-	// Apply the drop-ins from docs/install.md. Docker opens low ports to all users.
+	// Test the systemd drop-in from docs/install.md. Docker lets any user bind ports
+	// below 1024, so first restore the kernel's default restriction.
 	_, rest, _ := strings.Cut(repofile.Read(p.t, "docs/install.md"), "```ini\n")
 	dropIn, _, _ := strings.Cut(rest, "```")
 	p.run(`mount -o remount,rw /proc/sys; echo 1024 >/proc/sys/net/ipv4/ip_unprivileged_port_start
@@ -156,10 +157,12 @@ done`)
 	p.run(`command=$(beckon token create --name web-1 --auto-approve); eval "$command"`)
 	p.waitForNode()
 	p.wantState("beckon-agent", "enabled active")
-	p.equal("systemctl show -P FragmentPath beckon-agent | xargs realpath", "/usr/lib/systemd/system/beckon-agent.service")
+	p.wantExactOutput("systemctl show -P FragmentPath beckon-agent | xargs realpath", "/usr/lib/systemd/system/beckon-agent.service")
 }
 
-// maintenance runs the commands without --data, on files that only root can read.
+// maintenance runs the server's backup, check and restore commands as root, without
+// --data and with files that only root can read. The data directory must remain owned
+// by the beckon user.
 func (p packageTest) maintenance() {
 	const flags = " --passphrase-file /root/passphrase"
 	p.run("umask 077; beckon backup /root/backup" + flags)
@@ -172,9 +175,9 @@ func (p packageTest) maintenance() {
 		"beckon restore /root/backup --replace --audit /root/audit" + flags + " 2>&1 | grep -w lost",
 	} {
 		p.run(command)
-		p.equal("find /var/lib/beckon ! -user beckon -o ! -group beckon", "")
+		p.wantExactOutput("find /var/lib/beckon ! -user beckon -o ! -group beckon", "")
 	}
-	p.equal("stat --format '%U %a' /root/second", "root 600")
+	p.wantExactOutput("stat --format '%U %a' /root/second", "root 600")
 	p.run("systemctl start beckon; beckon fleet resume")
 	p.run("runuser -u nobody beckon check || true", "run this command as root")
 }
@@ -189,7 +192,7 @@ func (p packageTest) upgrade() {
 	if after := p.run(invocations); strings.Contains(after, before[0]) || strings.Contains(after, before[1]) {
 		p.t.Errorf("invocation IDs after the upgrade = %q, want both to differ from %q", after, before)
 	}
-	p.equal("cat /etc/beckon/*.env", settings)
+	p.wantExactOutput("cat /etc/beckon/*.env", settings)
 	p.wantState("beckon", "enabled active")
 	p.wantState("beckon-agent", "enabled active")
 	p.waitForNode()
@@ -202,13 +205,13 @@ func (p packageTest) upgrade() {
 
 func (p packageTest) removal() {
 	p.run("dpkg --remove beckon beckon-agent; test -e /etc/beckon/server.env")
-	p.equal("systemctl is-active beckon beckon-agent || true", "inactive\ninactive")
+	p.wantExactOutput("systemctl is-active beckon beckon-agent || true", "inactive\ninactive")
 	p.run("dpkg --install /new/*.deb")
 	p.wantState("beckon", "enabled active")
 	p.wantState("beckon-agent", "enabled active")
 
 	p.run("dpkg --purge beckon beckon-agent", "/var/lib/beckon ", "/var/lib/beckon-agent ")
-	p.equal("find /etc /usr ! -path '*/beckon.service.d*' -name '*beckon*'", "")
+	p.wantExactOutput("find /etc /usr ! -path '*/beckon.service.d*' -name '*beckon*'", "")
 	p.run("test -n \"$(ls /var/lib/beckon-agent)\"; dpkg --install /new/beckon.deb")
 	p.run("beckon node list", "web-1") // with the token from before the purge
 }

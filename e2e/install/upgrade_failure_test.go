@@ -158,13 +158,14 @@ func (c badUpgrade) test(f *fleet, version string) {
 	if got := n.storedBinaries(); len(got) > 0 {
 		t.Errorf("stored binaries = %v, want none", got)
 	}
-	n.wantShown(c.reason)
+	n.wantNodeShowOutput(c.reason)
 	if r := f.waitForRollout(rollout, api.RolloutPaused); r.Counts[api.RolloutNodePending] != 1 {
 		t.Errorf("rollout = %+v, want the other node to be pending", r)
 	}
 }
 
-// addRelease adds the release and returns its file. A fake logs its starts to log.
+// addRelease builds the release, uploads it to the server and returns the path of its
+// binary. A fake agent appends a line to the file named log each time it starts.
 func (c badUpgrade) addRelease(f *fleet, version, log string) (path string) {
 	if c.fake == nil {
 		path = agentbin.Real(f.t, version)

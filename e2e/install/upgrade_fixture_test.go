@@ -39,7 +39,8 @@ const (
 	badVersion       = "6.6.6"
 )
 
-// upgradeEnv shortens the trial. INVOCATION_ID makes the agent behave as a systemd
+// upgradeEnv shortens the trial period, for which a new version must stay connected
+// before the upgrade succeeds. INVOCATION_ID makes the agent behave as a systemd
 // service, which accepts upgrades even if the tests run in a container.
 var upgradeEnv = []string{"INVOCATION_ID=test", "BECKON_UPGRADE_TRIAL_PERIOD=100ms"}
 
@@ -50,7 +51,8 @@ type fleet struct {
 	installed string // the executable that nodes start (default: the one in BinDir)
 }
 
-// newFleet starts the server of a parallel test at the full level.
+// newFleet marks the test as parallel and starts a server for it. It skips the test
+// unless the full test suite is enabled (BECKON_TEST_FULL=1).
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
@@ -135,7 +137,7 @@ func (f *fleet) beckonFails(pattern string, args ...string) {
 	}
 }
 
-// addReleases adds the real agent in each version.
+// addReleases uploads a working agent binary to the server for each version.
 func (f *fleet) addReleases(versions ...string) {
 	f.t.Helper()
 	for _, v := range versions {
@@ -278,8 +280,9 @@ func (n *fleetNode) requestUpgrade(version string, others ...string) string {
 	return res.Rollout.ID
 }
 
-// wantOutcome waits for the outcome of a rollout's request and checks its state. It
-// then waits for the server to see the running version, and returns the reason.
+// wantOutcome waits until the node's upgrade in the given rollout finishes, and checks
+// that its state is want. It then waits until the node reports the agent version
+// given by running, and returns the upgrade's status message.
 func (n *fleetNode) wantOutcome(rollout string, want api.UpgradeState, running string) string {
 	n.f.t.Helper()
 	got := n.waitFor("the outcome", func(node api.Node) bool {
@@ -297,8 +300,8 @@ func (n *fleetNode) upgrade(version string) {
 	n.wantOutcome(n.requestUpgrade(version), api.UpgradeSucceeded, version)
 }
 
-// wantShown checks that the output of beckon node show matches pattern.
-func (n *fleetNode) wantShown(pattern string) {
+// wantNodeShowOutput checks that the output of beckon node show matches pattern.
+func (n *fleetNode) wantNodeShowOutput(pattern string) {
 	n.f.t.Helper()
 	if out := n.f.beckon("node", "show", n.Name); !regexp.MustCompile(pattern).MatchString(out) {
 		n.f.t.Errorf("beckon node show does not match %q:\n%s", pattern, out)

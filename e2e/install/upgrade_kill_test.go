@@ -14,7 +14,8 @@ import (
 // selfTestFailVersion is a release that fails its self-test.
 const selfTestFailVersion = "6.6.7"
 
-// The crash points that an upgrade reaches with any release, a good one and a bad one.
+// The crash points that an upgrade reaches: commonPoints with any release, goodPoints
+// with a release that works, and badPoints with a release that fails.
 var (
 	commonPoints = []string{
 		"upgrade_started", "upgrade_downloaded", "upgrade_tested", "upgrade_switched",
@@ -88,13 +89,13 @@ func (n *fleetNode) killDuringBadUpgrade(v victims, point, running string) {
 	}
 	rollout := n.killDuringUpgrade(v, point, version)
 	n.wantOutcome(rollout, state, running)
-	n.wantShown(reason)
+	n.wantNodeShowOutput(reason)
 	n.f.waitForRollout(rollout, api.RolloutFailed) // it has no other nodes
 }
 
 // killDuringUpgrade requests an upgrade and kills processes at a crash point. Like
-// a service manager, it starts the service again if that was killed. It returns the
-// rollout's ID once an agent has connected.
+// a service manager, it starts the service again if the launcher (the service's main
+// process) was killed. It returns the rollout's ID once an agent has connected.
 func (n *fleetNode) killDuringUpgrade(v victims, point, version string) string {
 	n.f.t.Logf("upgrade to %s with a kill at %s", version, point)
 	rollout, resume := n.upgradeUntil(version, point)

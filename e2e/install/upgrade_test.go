@@ -32,7 +32,8 @@ func TestUpgradeAndRollback(t *testing.T) {
 	f := startFleet(t)
 	n := f.join("").start()
 
-	// Changing the default version in a copy is much faster than linking the agent.
+	// Patching the version string in a copy of the agent binary is much faster than
+	// building the agent again.
 	const version = "1.1.0-dev"
 	agent, err := os.ReadFile(filepath.Join(f.BinDir, "beckon-agent"))
 	f.must(err)
@@ -45,7 +46,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 	n.stop()
 	n.start(shortTimeout) // which also shortens the delay between starts
 	n.wantOutcome(n.requestUpgrade(badVersion), api.UpgradeRolledBack, version)
-	n.wantShown(`6\.6\.6.*exit status 1`)
+	n.wantNodeShowOutput(`6\.6\.6.*exit status 1`)
 }
 
 func TestUpgradeThroughInterceptingProxy(t *testing.T) {
@@ -171,7 +172,8 @@ func TestUpgradeBackAndForth(t *testing.T) {
 		n.upgrade(version)
 	}
 
-	// The request to return to a arrives during the trial of b.
+	// The request to return to version a arrives while version b is running but not
+	// yet confirmed.
 	_, resume := n.upgradeUntil(b, "upgrade_connected")
 	rollout := n.requestUpgrade(a)
 	resume()
@@ -232,7 +234,8 @@ func TestLeavingFleetReturnsToInstalledVersion(t *testing.T) {
 	}
 }
 
-// The test acts as the launcher of an agent that cannot reach the server.
+// An agent that cannot reach the server still sends liveness signals (SIGUSR1) to its
+// launcher, the parent process that supervises upgrades. The test acts as the launcher.
 func TestDisconnectedAgentReportsLiveness(t *testing.T) {
 	f := newFleet(t)
 	n := f.join("")
@@ -279,7 +282,7 @@ func TestCorruptConfirmedBinaryFallsBack(t *testing.T) {
 	corrupt(laterVersion)
 	n.waitFor("the rollback", func(node api.Node) bool { return node.Upgrade.State == api.UpgradeRolledBack })
 	n.wantConnected(goodVersion)
-	n.wantShown(`1\.2\.0.*corrupt`)
+	n.wantNodeShowOutput(`1\.2\.0.*corrupt`)
 
 	corrupt(goodVersion)
 	n.wantConnected(installedVersion)
@@ -388,7 +391,7 @@ func TestIneligibleNodeIsNotUpgraded(t *testing.T) {
 		rollout, _ := n.upgradeUntil(goodVersion, "upgrade_downloaded")
 		n.Process.Kill()
 		n.start("BECKON_NO_REMOTE_UPGRADES=1").wantOutcome(rollout, api.UpgradeFailed, installedVersion)
-		n.wantShown("remote upgrades are disabled")
+		n.wantNodeShowOutput("remote upgrades are disabled")
 	}
 	f.runConcurrently(map[string]func(*fleet){
 		"disabled by the owner": func(f *fleet) {
@@ -419,8 +422,8 @@ func TestServerRestoreDoesNotDowngrade(t *testing.T) {
 	backup, passphrase := filepath.Join(dir, "server.bak"), filepath.Join(dir, "passphrase")
 	f.must(os.WriteFile(passphrase, []byte("correct horse battery staple\n"), 0o600))
 
-	// The backup has one finished upgrade request, and an open one that its node never
-	// receives.
+	// The backup has one finished upgrade request, and one unfinished request that its
+	// node never receives.
 	finished, open := f.join("finished").start(), f.join("open").start()
 	nodes := []*fleetNode{finished, open}
 	finished.upgrade(goodVersion)
@@ -439,7 +442,7 @@ func TestServerRestoreDoesNotDowngrade(t *testing.T) {
 		n.wantConnected(laterVersion)
 	}
 	f.beckon("fleet", "resume")
-	for range 2 { // the second heartbeat follows any reaction to the first
+	for range 2 { // by its second heartbeat, an agent has acted on the first response
 		for _, n := range nodes {
 			n.wantConnected(laterVersion)
 		}

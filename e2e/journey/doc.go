@@ -1,3 +1,3 @@
-// Package journey follows one app from the installation of its node to its
-// recovery on another. It runs only under make test-full.
+// Package journey tests the life cycle of one app, from installing its first node to
+// recovering the app on another node. It runs only under make test-full.
 package journey

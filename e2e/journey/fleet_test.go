@@ -33,7 +33,8 @@ const (
 	tlsHost   = "shop.internal" // gets a certificate from the node's internal CA
 )
 
-// fleet is a server, Squid, and a host for the machines behind Squid.
+// fleet is a server, a Squid forward proxy, and a host that runs machines which can
+// reach the server only through that proxy.
 type fleet struct {
 	t        *testing.T
 	operator *testbed.Testbed
@@ -82,10 +83,10 @@ func (f *fleet) beckon(format string, args ...any) string {
 // wantOutput runs a CLI command and returns the first match of pattern in its output.
 func (f *fleet) wantOutput(pattern, command string) string {
 	f.t.Helper()
-	return f.find(pattern, f.beckon("%s", command))
+	return f.mustMatch(pattern, f.beckon("%s", command))
 }
 
-func (f *fleet) find(pattern, output string) string {
+func (f *fleet) mustMatch(pattern, output string) string {
 	f.t.Helper()
 	match := regexp.MustCompile(pattern).FindString(output)
 	if match == "" {
@@ -102,8 +103,8 @@ type node struct {
 }
 
 // addNode boots a machine, runs the install command on it and approves it.
-// The machine takes ports 80 and 443 of the host, which stands in for a DNS
-// change, so the previous one must have been destroyed.
+// The machine binds ports 80 and 443 of the host, which simulates pointing DNS at
+// it, so the previous machine must have been destroyed.
 func (f *fleet) addNode(name string) *node {
 	f.t.Helper()
 	n := &node{f: f}
@@ -121,7 +122,7 @@ func (f *fleet) addNode(name string) *node {
 	install := f.wantOutput(`(?m)^.*curl.*$`, "token create --name "+name)
 	out := n.Run("HTTPS_PROXY=" + proxy.String() + " " + install)
 	f.t.Logf("%s# %s\n%s", name, install, out)
-	f.beckon("%s", f.find(`node approve \S+ --code \S+`, out))
+	f.beckon("%s", f.mustMatch(`node approve \S+ --code \S+`, out))
 	n.waitUntilReady("1.0.0")
 	return n
 }
@@ -130,7 +131,7 @@ func (f *fleet) addNode(name string) *node {
 // or directly if proxy is empty, with an error that matches pattern.
 func (n *node) wantNoConnection(proxy, pattern string) {
 	n.f.t.Helper()
-	n.f.find(pattern, n.Run(fmt.Sprintf("! curl -ksS --proxy '%s' https://%s", proxy, n.f.operator.Server.AgentAddr)))
+	n.f.mustMatch(pattern, n.Run(fmt.Sprintf("! curl -ksS --proxy '%s' https://%s", proxy, n.f.operator.Server.AgentAddr)))
 }
 
 // waitUntilReady waits until the node is online with an agent version and offers
@@ -179,8 +180,8 @@ func (n *node) addData() {
 	n.exec("files", "head -c 3000000 /dev/urandom >$(mktemp -p /uploads)")
 }
 
-// data returns checksums of the database and the volume.
-func (n *node) data() string {
+// dataChecksums returns checksums of the database and the volume.
+func (n *node) dataChecksums() string {
 	n.f.t.Helper()
 	return n.sql("SELECT count(*), md5(string_agg(orders::text, '' ORDER BY id)) FROM orders") + "\n" +
 		n.exec("files", "sha256sum /uploads/*")
@@ -220,9 +221,9 @@ func (n *node) startLoad() load {
 	return load{n.f.t, testbed.StartLoad(n.f.t, n.transport(), 100, plainHost, tlsHost)}
 }
 
-// stopAndWant checks that no request failed, and that exactly the given versions
+// stopAndWantVersions checks that no request failed, and that exactly the given versions
 // of the app responded.
-func (l load) stopAndWant(versions ...string) {
+func (l load) stopAndWantVersions(versions ...string) {
 	l.t.Helper()
 	r := l.stop()
 	l.t.Logf("%d requests; responses by version: %v", r.Sent, r.Versions)

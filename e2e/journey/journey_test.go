@@ -54,7 +54,7 @@ func TestJourney(t *testing.T) {
 	load := web1.startLoad()
 	commit := repo.Commit("Update the shop", map[string]string{"web/Dockerfile": dockerfile("v2")})
 	f.beckon("deploy shop")
-	load.stopAndWant("v1", "v2")
+	load.stopAndWantVersions("v1", "v2")
 	f.wantOutput(commit[:7], "app history shop")
 
 	t.Log("=== upgrade the agent under load")
@@ -63,14 +63,14 @@ func TestJourney(t *testing.T) {
 	f.beckon("release add %s", agentbin.Real(t, "1.1.0"))
 	f.beckon("node upgrade --to 1.1.0")
 	web1.waitUntilReady("1.1.0")
-	load.stopAndWant("v2")
+	load.stopAndWantVersions("v2")
 	if got := web1.containers(); got != containers {
 		t.Fatalf("containers after the upgrade:\n%s\nwant:\n%s", got, containers)
 	}
 
 	t.Log("=== back up")
 	web1.addData()
-	want := web1.data()
+	want := web1.dataChecksums()
 	f.backUp()
 
 	t.Log("=== lose the node")
@@ -93,7 +93,7 @@ func TestJourney(t *testing.T) {
 
 	t.Log("=== the app is back, with its data")
 	web2.waitForVersion("v2")
-	if got := web2.data(); got != want {
+	if got := web2.dataChecksums(); got != want {
 		t.Fatalf("data after the recovery:\n%s\nwant:\n%s", got, want)
 	}
 	web2.addData() // fails if the restore lost the sequence of order IDs

@@ -117,7 +117,8 @@ func TestChartManifestsAreUpToDate(t *testing.T) {
 	}
 }
 
-// Without Helm, a digest shows whether the manifests are from the current chart.
+// The digest in each manifest's header must match the current chart. This detects
+// outdated manifests even where Helm is not installed.
 func TestChartDigestMatchesManifests(t *testing.T) {
 	for tier := range api.KubeTierWorkloads + 1 {
 		if !strings.HasPrefix(helm.ManifestText(t, tier), chartManifestHeader(t)) {
@@ -197,7 +198,8 @@ func TestChartGrantsExactlyWhatEachTierCollects(t *testing.T) {
 	}
 }
 
-// checkPod compares fields of the pod template with values in JSON.
+// checkPod checks fields of the pod template. want maps the dotted path of a field to
+// its expected value as JSON.
 func (c chart) checkPod(t *testing.T, want map[string]string) {
 	t.Helper()
 	for path, value := range want {
@@ -225,8 +227,9 @@ func TestChartPodIsRestricted(t *testing.T) {
 	})
 }
 
+// The chart must not set the data of the identity Secret, which the agent writes.
 // Three-way merges and server-side apply change only the fields that a manifest
-// sets or used to set, so they leave the agent's data alone.
+// sets or used to set, so an upgrade then preserves the data.
 func TestChartDoesNotManageIdentityData(t *testing.T) {
 	c := newChart(helm.Manifests(t, api.KubeTierWorkloads))
 	secret := c[fmt.Sprint("Secret/", c.pod("spec.containers.agent.env.BECKON_IDENTITY_SECRET.value"))]

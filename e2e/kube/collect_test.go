@@ -25,7 +25,7 @@ func TestManyPodsAreListedInPages(t *testing.T) {
 		}
 		return 0
 	})
-	f.connect()
+	f.joinAndSync()
 
 	expired := false
 	for _, r := range f.agentRequests() {
@@ -59,7 +59,7 @@ func (f *fixture) countPodRequests(verb string) (n int) {
 
 func TestWatchResumesAndExpires(t *testing.T) {
 	f := newFixture(t, withTestAPI)
-	f.connect()
+	f.joinAndSync()
 	f.expectDeltas(fullScope)
 	snapshotAt, lists := *f.cluster().Inventory.SnapshotAt, f.countPodRequests("list")
 
@@ -73,7 +73,8 @@ func TestWatchResumesAndExpires(t *testing.T) {
 		t.Errorf("the agent listed pods %d more times after a watch timed out, want 0", got-lists)
 	}
 
-	// These changes are lost from the history before the agent can watch them.
+	// The API server compacts these changes out of its history before the agent can
+	// watch them.
 	compacted := make(chan struct{})
 	f.kube.API.Intercept(func(r kubetest.Request) int {
 		if r.Verb == "watch" {
@@ -125,12 +126,12 @@ func TestForbiddenCollectorRecovers(t *testing.T) {
 	f.release.Approve(t, f.server)
 	f.expectContains("the collector's error", f.waitForFailure(), "403")
 	f.expectInventory("while pods are forbidden",
-		f.actual(api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorPods}}))
+		f.actualInventory(api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorPods}}))
 	f.kube.API.Apply(role)
 	f.waitForSync(fullScope)
 
 	// When a collector loses its permission, its resources stay in the inventory.
-	before := f.reported()
+	before := f.reportedInventory()
 	f.kube.API.Apply(withoutPods)
 	f.kube.API.CloseWatches()
 	f.waitForFailure()
@@ -142,8 +143,8 @@ func TestForbiddenCollectorRecovers(t *testing.T) {
 
 func TestServiceAccountTokenRotation(t *testing.T) {
 	f := newFixture(t, withTestAPI)
-	f.connect()
-	before := f.reported()
+	f.joinAndSync()
+	before := f.reportedInventory()
 
 	f.kube.API.ExpireTokens()
 	f.kube.API.CloseWatches()
@@ -158,15 +159,16 @@ func TestServiceAccountTokenRotation(t *testing.T) {
 
 func TestAPIServerOutage(t *testing.T) {
 	f := newFixture(t, withTestAPI)
-	f.connect()
-	before := f.reported()
+	f.joinAndSync()
+	before := f.reportedInventory()
 
 	f.kube.API.SetUnavailable(true)
 	f.waitForFailure()
 	f.kube.API.Delete(kubetest.Pod(f.shop, "web"))
 	f.expectInventory("during the outage", before)
 
-	// A new pod that cannot list pods must not replace the inventory with a partial one.
+	// A restarted agent that cannot list pods must not replace the inventory with a
+	// partial one.
 	f.kube.API.Intercept(func(r kubetest.Request) int {
 		if isPodRequest(r) {
 			return http.StatusServiceUnavailable

@@ -12,7 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
-// newToken returns the Helm value for a new token that replaces no node.
+// newToken creates a join token for a new cluster, not for replacing an existing one,
+// and returns it as a Helm value ("join.token=...").
 func (f *fixture) newToken(name string) string {
 	f.t.Helper()
 	req := api.CreateJoinTokenRequest{Name: name, Kubernetes: new(api.KubernetesInstall)}
@@ -32,7 +33,7 @@ func (f *fixture) waitForLog(text string) {
 
 func TestActiveClusterIgnoresAnotherToken(t *testing.T) {
 	f := newFixture(t, withProxy)
-	f.connect()
+	f.joinAndSync()
 	id := f.cluster().ID
 	f.release.Set(t, f.newToken("second"))
 	f.waitForLog("ignoring the new join token")
@@ -44,9 +45,9 @@ func TestActiveClusterIgnoresAnotherToken(t *testing.T) {
 	f.expectQuietCrashLoop("revoked")
 }
 
-func TestRejoinWithoutNoticingRevocation(t *testing.T) {
+func TestRejoinAfterRevocationWhileAgentIsDown(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	old := f.cluster().ID
 	f.release.Pod.Kill()
 	testfleet.Must(f.server, api.RevokeNode, api.RevokeNodeRequest{Node: old})
@@ -61,7 +62,7 @@ func TestRejoinWithoutNoticingRevocation(t *testing.T) {
 
 func TestReinstallWithUsedToken(t *testing.T) {
 	f := newFixture(t, withProxy)
-	f.connect()
+	f.joinAndSync()
 	f.release.Pod.Kill()
 	f.kube.Delete(kubetest.Secret(f.release.KubeNamespace, f.release.Name+"-identity"))
 	f.kube.Apply(kubetest.Secret(f.release.KubeNamespace, f.release.Name+"-identity"))
@@ -72,10 +73,11 @@ func TestReinstallWithUsedToken(t *testing.T) {
 	}
 }
 
-// A pod on an unreachable Kubernetes node can outlive its replacement's start.
+// A pod on an unreachable Kubernetes node can still be running after its replacement
+// has started.
 func TestOldPodExitsWhenReplaced(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	id, old := f.cluster().ID, f.release.Pod
 	f.release.Pod = nil // so that it is not stopped
 	f.replacePod()
@@ -91,7 +93,7 @@ func TestServerRestoredFromBeforeTheJoin(t *testing.T) {
 	f := newFixture(t, withProxy)
 	backup := filepath.Join(t.TempDir(), "server.bak")
 	f.beckon("backup", backup, "--data", f.server.DataDir)
-	f.connect()
+	f.joinAndSync()
 	f.server.Stop()
 	f.beckon("restore", backup, "--replace", "--data", f.server.DataDir)
 	f.server.Start("")

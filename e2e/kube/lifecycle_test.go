@@ -13,7 +13,8 @@ import (
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
-// TestConnect follows a cluster from its token to the replacement of its pod.
+// TestConnect checks that a cluster joins with a token, syncs its inventory only after
+// approval, and stays the same node when the agent's pod is replaced.
 func TestConnect(t *testing.T) {
 	t.Parallel()
 	f := startFixture(t)
@@ -31,7 +32,7 @@ func TestConnect(t *testing.T) {
 		}
 	}
 	for place, text := range map[string]string{
-		"the server's data": f.serverData(), "the Secret": f.identity(),
+		"the server's data": f.serverData(), "the Secret": f.identitySecret(),
 		"the termination message": f.release.TerminationMessage(t),
 	} {
 		f.expectOmits(place, text, code)
@@ -55,6 +56,7 @@ func TestConnect(t *testing.T) {
 	f.expectNoDenials()
 }
 
+// expectHello checks the cluster details and capabilities that the agent has reported.
 func (f *fixture) expectHello(c api.Cluster) {
 	f.t.Helper()
 	var version struct{ GitVersion string }
@@ -130,7 +132,7 @@ func TestApprovalSurvivesPodReplacement(t *testing.T) {
 
 func TestIdentitySurvivesHelmUpgrade(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	id, oldPod := f.cluster().ID, f.release.Pod
 	f.release.Set(t, "join.token=") // deletes the token's Secret
 	if oldPod.Running() {
@@ -149,7 +151,7 @@ func TestRevokeAndRejoin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, withProxy)
-			f.connect()
+			f.joinAndSync()
 			scope := api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorPods}}
 			f.beckon("cluster", "update", clusterName, "--pause", "pods")
 			old := f.waitForSync(scope)
@@ -162,7 +164,7 @@ func TestRevokeAndRejoin(t *testing.T) {
 			}
 
 			// Without --replaces, the operator has to turn the command into an upgrade. In
-			// both cases, it retains the proxy settings.
+			// both cases, the upgrade retains the release's proxy settings.
 			command := f.kube.HelmCommand(t, f.server, flags...)
 			if install, ok := strings.CutPrefix(command, "helm install "); ok {
 				command = "helm upgrade " + install + " --reset-then-reuse-values"
@@ -179,7 +181,7 @@ func TestRevokeAndRejoin(t *testing.T) {
 
 func TestReplaceActiveCluster(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	old := f.cluster().ID
 	f.release.Upgrade(t, f.kube.HelmCommand(t, f.server, "--replaces", clusterName))
 	f.release.Approve(t, f.server)
@@ -217,10 +219,11 @@ func TestMachineTokenIsRejected(t *testing.T) {
 	}
 }
 
-// A CA rotation makes the agent renew its certificate without waiting for half a day.
+// The test rotates the CA to make the agent renew its certificate at once. A routine
+// renewal would happen only after half a day.
 func TestRenewedCertificateIsStored(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	id := f.cluster().ID
 	f.beckon("ca", "rotate", "--stage")
 	wait.For(t, "the renewal", func() error {

@@ -35,7 +35,8 @@ func TestMain(m *testing.M) { suite.Main(m) }
 
 const clusterName = "prod"
 
-// fullScope is the scope of a cluster that was installed with the default values.
+// fullScope is the inventory scope (which resources the agent collects) of a cluster
+// whose chart was installed with the default values.
 var fullScope = api.InventoryScope{Tier: api.KubeTierWorkloads}
 
 // A fixture is a running server and a Kubernetes cluster with one object of each kind.
@@ -46,7 +47,7 @@ type fixture struct {
 	shop    string        // the namespace of the objects
 	release *kube.Release // set by install
 
-	helmFlags   string              // appended to the printed command
+	helmFlags   string              // appended to the helm command that beckon prints
 	tokenFlags  []string            // for beckon token create
 	proxy       *connectproxy.Proxy // set by withProxy
 	interceptor *mitmproxy.Proxy    // set by withInterception
@@ -93,9 +94,9 @@ func withTestAPI(f *fixture) {
 	}
 }
 
-// withServers replaces the server with two that share a PostgreSQL database. It must
+// withTwoServers replaces the server with two that share a PostgreSQL database. It must
 // precede the proxy options.
-func withServers(ha testfleet.HAConfig) func(*fixture) {
+func withTwoServers(ha testfleet.HAConfig) func(*fixture) {
 	return func(f *fixture) {
 		f.server = testfleet.New(f.t, testfleet.Config{
 			BinDir: f.server.BinDir, AgentAddr: proc.FreeAddr(f.t), OperatorAddr: proc.FreeAddr(f.t), HA: &ha,
@@ -142,7 +143,8 @@ func (f *fixture) beckon(args ...string) string {
 	return kube.Beckon(f.t, f.server, args...)
 }
 
-// install creates a token with additional flags and runs the command that is printed.
+// install runs beckon token create with additional flags, and then the helm command
+// that it prints.
 func (f *fixture) install(flags ...string) {
 	f.t.Helper()
 	flags = slices.Concat([]string{"--name", clusterName}, f.tokenFlags, flags)
@@ -157,8 +159,8 @@ func (f *fixture) join(flags ...string) {
 	f.release.Approve(f.t, f.server)
 }
 
-// connect joins with the default values and waits for the inventory.
-func (f *fixture) connect() {
+// joinAndSync joins with the default values and waits for the inventory.
+func (f *fixture) joinAndSync() {
 	f.t.Helper()
 	f.join()
 	f.waitForSync(fullScope)
@@ -202,9 +204,9 @@ func (f *fixture) replacePod() {
 // An inventory maps each resource to its UID and labels.
 type inventory map[api.KubeResourceKey]string
 
-// add ignores the resources of a real cluster that the test did not create, which can
-// change at any time.
-func (f *fixture) add(to inventory, key api.KubeResourceKey, uid string, labels map[string]string) {
+// addIfOwned adds a resource to an inventory if it is a node or the test created it.
+// The other resources of a real cluster can change at any time.
+func (f *fixture) addIfOwned(to inventory, key api.KubeResourceKey, uid string, labels map[string]string) {
 	switch {
 	case key.Kind == api.KubeKindNode, key.Namespace == "" && f.kube.Owns(key.Name),
 		key.Namespace != "" && f.kube.Owns(key.Namespace):
@@ -212,8 +214,8 @@ func (f *fixture) add(to inventory, key api.KubeResourceKey, uid string, labels 
 	}
 }
 
-// actual returns the objects in the cluster that are in the scope.
-func (f *fixture) actual(scope api.InventoryScope) inventory {
+// actualInventory returns the objects in the cluster that are in the scope.
+func (f *fixture) actualInventory(scope api.InventoryScope) inventory {
 	f.t.Helper()
 	objects := inventory{}
 	for _, info := range api.KubeKinds() {
@@ -230,22 +232,22 @@ func (f *fixture) actual(scope api.InventoryScope) inventory {
 			m := item.Metadata
 			key := api.KubeResourceKey{Kind: info.Kind, Namespace: m.Namespace, Name: m.Name}
 			if scope.Includes(key) {
-				f.add(objects, key, m.UID, m.Labels)
+				f.addIfOwned(objects, key, m.UID, m.Labels)
 			}
 		}
 	}
 	return objects
 }
 
-// reported returns the inventory that the server shows.
-func (f *fixture) reported() inventory {
+// reportedInventory returns the inventory that the server shows.
+func (f *fixture) reportedInventory() inventory {
 	f.t.Helper()
 	resources := inventory{}
 	req := api.ListClusterResourcesRequest{Cluster: clusterName, PageRequest: api.PageRequest{Limit: api.MaxPage}}
 	for {
 		page := testfleet.Must(f.server, api.ListClusterResources, req)
 		for _, r := range page.Items {
-			f.add(resources, r.KubeResourceKey, r.UID, r.Labels)
+			f.addIfOwned(resources, r.KubeResourceKey, r.UID, r.Labels)
 		}
 		if req.After = page.Next; req.After == "" {
 			return resources
@@ -269,7 +271,7 @@ func compare(got, want inventory) error {
 // expectInventory checks the inventory once, without waiting.
 func (f *fixture) expectInventory(when string, want inventory) {
 	f.t.Helper()
-	if got := f.reported(); compare(got, want) != nil {
+	if got := f.reportedInventory(); compare(got, want) != nil {
 		f.t.Fatalf("%s, the inventory has %d resources, want %d:\n%v", when, len(got), len(want), compare(got, want))
 	}
 }
@@ -284,7 +286,7 @@ func (f *fixture) waitForSync(scope api.InventoryScope) (c api.Cluster) {
 		if !c.Scope.Equal(scope) || !c.ScopeApplied || c.Inventory.State != api.InventoryCurrent {
 			return fmt.Errorf("cluster is %+v", c)
 		}
-		return compare(f.reported(), f.actual(scope))
+		return compare(f.reportedInventory(), f.actualInventory(scope))
 	})
 	return f.cluster()
 }
@@ -341,8 +343,8 @@ func (f *fixture) serverData() string {
 	return data.String() + f.server.Logs()
 }
 
-// identity returns the contents of the agent's Secret.
-func (f *fixture) identity() string {
+// identitySecret returns the contents of the agent's Secret.
+func (f *fixture) identitySecret() string {
 	f.t.Helper()
 	return fmt.Sprintf("%s", f.kube.Secret(f.release.KubeNamespace, f.release.Name+"-identity"))
 }

@@ -125,7 +125,7 @@ func (h *host) expose(address, target string) {
 // A relay is a host that runs HAProxy with the configuration in docs/relay.md.
 type relay struct {
 	*host
-	site    *host
+	site    *host // the host behind the relay, which cannot reach the server directly
 	ip      string
 	config  string // path of haproxy.cfg
 	process *proc.Process

@@ -52,7 +52,8 @@ func TestRelay(t *testing.T) {
 	s.wantWorking("failed-over")
 }
 
-// A relaySite is a network with machines and one Kubernetes cluster.
+// A relaySite is a network with machines and one Kubernetes cluster, which can reach
+// the server only through a relay.
 type relaySite struct {
 	*host
 	server   *testfleet.Fleet
@@ -62,14 +63,15 @@ type relaySite struct {
 
 const relayedCluster = "store"
 
-// printedCommand creates a token and returns its command, with hostname in the URL.
-func (s *relaySite) printedCommand(req api.CreateJoinTokenRequest, hostname string) string {
+// joinCommand creates a join token and returns the command that joins a node with
+// it. The host in the command's server URL is replaced with hostname.
+func (s *relaySite) joinCommand(req api.CreateJoinTokenRequest, hostname string) string {
 	command := testfleet.Must(s.server, api.CreateJoinToken, req).Command
 	return strings.Replace(command, agentURL(serverHost), agentURL(hostname), 1)
 }
 
 func (s *relaySite) joinMachine(name, hostname string) {
-	command := s.printedCommand(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true}, hostname)
+	command := s.joinCommand(api.CreateJoinTokenRequest{Name: name, AllowMachineReuse: true}, hostname)
 	s.approve(name, s.start(proc.Spec{
 		Name: name, Path: "sh", Args: []string{"-c", "exec " + command + " --state " + s.t.TempDir()},
 		Env: proc.Environ("PATH=" + s.server.BinDir + ":" + os.Getenv("PATH")),
@@ -81,7 +83,7 @@ func (s *relaySite) joinCluster(hostname string) {
 	apiAddr := strings.TrimPrefix(s.kube.API.AdminConfig().Host, "https://")
 	s.expose(apiAddr, apiAddr)
 	req := api.CreateJoinTokenRequest{Name: relayedCluster, Kubernetes: &api.KubernetesInstall{}}
-	release := s.kube.Install(s.t, s.printedCommand(req, hostname))
+	release := s.kube.Install(s.t, s.joinCommand(req, hostname))
 	release.Namespace = s.host
 	s.approve(relayedCluster, release.StartPod(s.t))
 }

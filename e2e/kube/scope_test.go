@@ -25,7 +25,7 @@ var kindsByTier = [][]api.KubeKind{
 	},
 }
 
-func TestTiers(t *testing.T) {
+func TestTierLimitsInventoryAndPermissions(t *testing.T) {
 	t.Parallel()
 	for tier := range kindsByTier {
 		t.Run(strconv.Itoa(tier), func(t *testing.T) {
@@ -102,7 +102,7 @@ func TestServerLowersTierButCannotRaiseIt(t *testing.T) {
 
 func TestHelmUpgradeChangesMaxTier(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	f.release.Set(t, "access.tier=1")
 	f.waitForSync(api.InventoryScope{Tier: 1})
 
@@ -118,7 +118,7 @@ func TestPauseAndExclude(t *testing.T) {
 	f := newFixture(t, withInterception)
 	private := f.kube.Name("private")
 	f.kube.Apply(kubetest.Namespace(private), kubetest.Service(private, "web"))
-	f.connect()
+	f.joinAndSync()
 
 	// The server deletes its data at once, without the agent's help.
 	scope := api.InventoryScope{
@@ -126,7 +126,7 @@ func TestPauseAndExclude(t *testing.T) {
 	}
 	f.signal(syscall.SIGSTOP)
 	f.beckon("cluster", "update", clusterName, "--pause", "pods", "--exclude-namespace", private)
-	for key := range f.reported() {
+	for key := range f.reportedInventory() {
 		if key.Kind == api.KubeKindPod || key.Namespace == private || key.Name == private {
 			t.Errorf("the server still has %v", key)
 		}
@@ -137,7 +137,8 @@ func TestPauseAndExclude(t *testing.T) {
 	f.signal(syscall.SIGCONT)
 	f.waitForSync(scope)
 
-	// The agent enforces the scope, also in a new pod.
+	// The agent omits pods and the excluded namespace, even after its own pod is
+	// replaced.
 	requestsBefore := len(f.agentRequests())
 	f.kube.Apply(kubetest.Pod(f.shop, "out-of-scope"), kubetest.Service(private, "out-of-scope"))
 	f.expectDeltas(scope)
@@ -166,7 +167,7 @@ func TestConfidentialValuesStayInCluster(t *testing.T) {
 	f := newFixture(t, withInterception)
 	f.kube.Apply(
 		kubetest.ConfigMap(f.shop, "web"), kubetest.Secret(f.shop, "web").Set("stringData.password", kubetest.Marker))
-	f.connect()
+	f.joinAndSync()
 	f.kube.Apply(kubetest.Pod(f.shop, "in-a-delta"))
 	f.waitForSync(fullScope)
 

@@ -17,9 +17,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
-// loseResponse delivers the agent's next request for an endpoint to the server, but not
-// the response. The returned function waits for that request, calls meanwhile while the
-// agent is still waiting, and then closes the connection.
+// loseResponse forwards the agent's next request for an endpoint to the server and drops
+// the response. The returned function waits for that request, runs its callback while
+// the agent is still waiting for the response, and then closes the connection.
 func (f *fixture) loseResponse(endpoint api.AnyEndpoint) func(meanwhile func()) {
 	var used atomic.Bool
 	delivered, release := make(chan int, 1), make(chan struct{})
@@ -60,19 +60,19 @@ func (f *fixture) loseResponse(endpoint api.AnyEndpoint) func(meanwhile func()) 
 // different snapshot in several chunks. It returns the old and the new inventory.
 func (f *fixture) prepareSnapshot() (before, after inventory) {
 	f.t.Helper()
-	f.connect()
+	f.joinAndSync()
 	f.release.Pod.Kill()
 	f.kube.API.Delete(kubetest.Service(f.shop, "web"))
 	f.kube.Label(kubetest.Deployment(f.shop, "web"), "changed", "true")
 	f.kube.API.AddPods(f.shop, 2*api.MaxInventoryBatch)
-	return f.reported(), f.actual(fullScope)
+	return f.reportedInventory(), f.actualInventory(fullScope)
 }
 
 func TestInterruptedSnapshotIsNeverVisible(t *testing.T) {
 	t.Parallel()
 	for database, options := range map[string][]func(*fixture){
 		"sqlite":   {withTestAPI, withInterception},
-		"postgres": {withTestAPI, withServers(testfleet.HAConfig{}), withInterception},
+		"postgres": {withTestAPI, withTwoServers(testfleet.HAConfig{}), withInterception},
 	} {
 		t.Run(database+"/agent killed", func(t *testing.T) {
 			f := newFixture(t, options...)
@@ -142,7 +142,7 @@ func TestScopeNarrowsDuringSnapshot(t *testing.T) {
 
 func TestChangesDuringServerOutage(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	f.server.Stop()
 	f.kube.Apply(kubetest.Pod(f.shop, "during-outage"))
 	f.kube.Delete(kubetest.Service(f.shop, "web"))
@@ -152,7 +152,7 @@ func TestChangesDuringServerOutage(t *testing.T) {
 
 func TestServerRestore(t *testing.T) {
 	f := newFixture(t)
-	f.connect()
+	f.joinAndSync()
 	backup := filepath.Join(t.TempDir(), "server.bak")
 	f.beckon("backup", backup, "--data", f.server.DataDir)
 	f.kube.Delete(kubetest.Service(f.shop, "web"))
@@ -175,11 +175,11 @@ func TestTwoServers(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []haproxy.Mode{haproxy.Passthrough, haproxy.Termination} {
 		t.Run(string(mode), func(t *testing.T) {
-			f := newFixture(t, withServers(testfleet.HAConfig{LoadBalancer: mode}))
+			f := newFixture(t, withTwoServers(testfleet.HAConfig{LoadBalancer: mode}))
 			if f.server.ProxyCA != "" {
 				f.helmFlags += " --set-file proxy.ca=" + f.server.ProxyCA
 			}
-			f.connect()
+			f.joinAndSync()
 			f.expectDeltas(fullScope)
 			scope := api.InventoryScope{Tier: 2, PausedCollectors: []api.Collector{api.CollectorPods}}
 			f.beckon("cluster", "update", clusterName, "--pause", "pods")
@@ -205,7 +205,7 @@ func TestProxyWithPassword(t *testing.T) {
 			f := newFixture(t, option)
 			f.proxy.SetRules(connectproxy.Rules{Credentials: credentials, Intercept: f.interceptor != nil})
 			f.helmFlags += " --set-string proxy.credentials=" + credentials
-			f.connect()
+			f.joinAndSync()
 			f.proxy.CloseTunnels()
 			f.expectDeltas(fullScope)
 			f.replacePod()
@@ -215,7 +215,7 @@ func TestProxyWithPassword(t *testing.T) {
 				t.Errorf("signed mode = %t, want %t", signed, !signed)
 			}
 			f.expectOmits("the pod's log", f.release.Pod.Stderr(), password)
-			f.expectOmits("the Secret", f.identity(), password)
+			f.expectOmits("the Secret", f.identitySecret(), password)
 			f.expectOmits("the server's data", f.serverData(), password)
 		})
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Each site has its own gateway. Before a node loses access, its agent is suspended,
-// so that it keeps its keys as a compromised machine would.
+// A node can send packets only to its current mesh peers, and loses that access after a
+// label change or a revocation. Each site has its own gateway. Before a node loses
+// access, its agent is suspended, so that it keeps its keys as a compromised machine would.
 func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 	f := newFixture(t)
 	vps := f.addGateway("vps", publicMachine, "--mesh-gateway-label", "site=a")
@@ -52,7 +53,7 @@ func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 		c.want("http://shop.test", "50[23]")
 
 		resume()
-		f.waitForConfirmation()
+		f.waitForPeersApplied()
 		c.waitFor("http://shop.test", "404")
 	})
 	f.step("revoked gateway", func() {
@@ -63,7 +64,7 @@ func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 
 		f.freezeAgent(other)
 		testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "other"})
-		f.waitForConfirmation()
+		f.waitForPeersApplied()
 		wantPackets(other, vps, vpsIP, false)
 		wantPackets(other, home, homeIP, false)
 		otherClient.want("http://shop.test", "50[23]")
@@ -73,7 +74,7 @@ func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 		resume := f.freezeAgent(home)
 		wantPackets(home, vps, vpsIP, true)
 		testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
-		f.waitForConfirmation()
+		f.waitForPeersApplied()
 		wantPackets(home, vps, vpsIP, false)
 		c.waitFor("http://shop.test", "(404|503)")
 

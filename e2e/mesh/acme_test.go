@@ -45,7 +45,7 @@ func TestGatewaysShareACMEChallenges(t *testing.T) {
 		return c != nil && c.State == api.CertFailed && strings.Contains(c.Error, "missing.example.com")
 	})
 
-	// The gateways do not pass an unknown token back and forth.
+	// A challenge with an unknown token must not be forwarded in a loop between gateways.
 	f.clientOf(east).want("http://east.example.com/.well-known/acme-challenge/unknown", "(308|404)")
 }
 
@@ -59,7 +59,7 @@ func (f *fixture) startPebble(hosts string) (directory, root string) {
 	f.Write("pebble.crt", cert)
 	f.Write("pebble.key", key)
 	f.Write("hosts", hosts)
-	f.Write("resolv.conf", "nameserver 127.0.0.1\n") // other names fail at once
+	f.Write("resolv.conf", "nameserver 127.0.0.1\n") // lookups of other names fail at once
 	f.Write("pebble.json", `{"pebble": {
 		"listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
 		"certificate": "pebble.crt", "privateKey": "pebble.key"}}`)

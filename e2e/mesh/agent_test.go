@@ -26,7 +26,7 @@ func TestAgentShowsMeshAndRemovesItOnLeave(t *testing.T) {
 	})
 	f.wantMatch("beckon-agent doctor", agent("doctor --stream-duration 1s"), summary)
 
-	vps.Node.Process.Kill() // otherwise it would clean up as well
+	vps.Node.Process.Kill() // the running agent would also remove the mesh
 	out := agent("leave")
 	if err := checkMeshRemoved(vps); err != nil {
 		t.Errorf("after leaving (%s): %v", out, err)

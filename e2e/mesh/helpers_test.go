@@ -152,13 +152,14 @@ func (f *fixture) waitForPeers(n *node, peers, connected int) {
 	})
 }
 
-// waitForConfirmation waits until every node has applied its latest peers.
-func (f *fixture) waitForConfirmation() {
+// waitForPeersApplied waits until every node has applied its latest peers.
+func (f *fixture) waitForPeersApplied() {
 	f.t.Helper()
 	wait.For(f.t, "all nodes to confirm", func() error { return f.checkPending() })
 }
 
-// checkPending returns an error unless exactly the named nodes have yet to confirm.
+// checkPending returns an error unless exactly the named nodes have not yet
+// applied their latest peers.
 func (f *fixture) checkPending(want ...string) error {
 	var got []string
 	for _, n := range testfleet.Must(f.Server, api.ListMeshNodes, api.ListMeshNodesRequest{}).Items {
@@ -280,7 +281,8 @@ func (c client) waitFor(url, pattern string) {
 }
 
 // withoutFailures runs change while sending requests to both hosts of each app, and
-// checks that none of them fails. It returns the responses by version.
+// checks that none of them fails. It returns the number of responses from each app
+// version.
 func (f *fixture) withoutFailures(c client, apps []string, change func()) map[string]int {
 	f.t.Helper()
 	transport := c.Clone()
@@ -340,7 +342,7 @@ func (f *fixture) freezeAgent(n *node) (resume func()) {
 	return func() {
 		f.t.Helper()
 		f.signal(n, agentProcess, "CONT")
-		f.must(n.Node.Process.Signal(syscall.SIGCONT)) // nsenter stops with its child
+		f.must(n.Node.Process.Signal(syscall.SIGCONT)) // nsenter suspends itself when its child is suspended
 	}
 }
 

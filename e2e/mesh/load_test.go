@@ -10,7 +10,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-func TestNoRequestFails(t *testing.T) {
+func TestNoRequestFailsDuringFleetChanges(t *testing.T) {
 	f := newFixture(t)
 	vps := f.addGateway("vps", machine{Caddy: true, Proxied: true})
 	home := f.addMember("home", privateMachine, "role=web")
@@ -105,7 +105,8 @@ func (f *fixture) waitForBalance(c client, app string, nodes ...*node) {
 	})
 }
 
-// checkFailover takes each of the two nodes of shop out of service in turn.
+// checkFailover takes each of the two nodes that run the app "shop" out of service in
+// turn, and checks that requests move to the other node.
 func (f *fixture) checkFailover(c client, home, office *node) {
 	container := office.Container("shop", "web")
 	f.withoutFailures(c, []string{"shop"}, func() {

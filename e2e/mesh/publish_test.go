@@ -49,7 +49,7 @@ func TestPublishAppsBehindNAT(t *testing.T) {
 		f.wantMatch("beckon mesh status", f.Beckon("mesh", "status"), `(?m)^home .*`+f.nodeMesh(home).Address)
 		f.wantMatch("the traffic that the proxy intercepted", home.Proxy.Traffic(), api.GetPeers.Path)
 	})
-	f.step("other sources and ports", func() { f.checkOnlyGatewayIsAdmitted(vps, home, office) })
+	f.step("other sources and ports", func() { f.checkOnlyGatewayCanConnect(vps, home, office) })
 	f.step("MTU too large for the path", func() {
 		f.Beckon("node", "set", "vps", "--mesh-mtu", "1420")
 		f.Beckon("node", "set", "home", "--mesh-mtu", "1420")
@@ -139,7 +139,7 @@ func (f *fixture) checkUploadedCertificate(c client, vps, home *node) {
 	}
 }
 
-func (f *fixture) checkOnlyGatewayIsAdmitted(vps, home, office *node) {
+func (f *fixture) checkOnlyGatewayCanConnect(vps, home, office *node) {
 	const otherPort = 2222
 	vpsIP, homeIP, officeIP := f.nodeMesh(vps).Address, f.nodeMesh(home).Address, f.nodeMesh(office).Address
 	f.waitForConnection(vps, officeIP, api.MeshProxyPort)

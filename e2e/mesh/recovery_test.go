@@ -106,7 +106,7 @@ func TestRestoreChangesNoTunnelsUntilResume(t *testing.T) {
 	f.step("resume", func() {
 		f.Beckon("fleet", "resume")
 		f.waitForPeers(vps, 0, 0)
-		f.waitForConfirmation()
+		f.waitForPeersApplied()
 		f.wantBlocked("the gateway", vps.Host, officeIP, api.MeshProxyPort)
 		c.waitFor("http://blog.test", "404")
 

@@ -119,8 +119,8 @@ func checkNoProcess(n *node, pattern string) error {
 }
 
 // waitForSupervisorsToExit is separate from checkMeshRemoved because a supervisor
-// exits after releasing the lock that the agent waits for. With the race detector,
-// that takes a second.
+// process can outlive the removal: the agent waits only until the supervisor releases
+// its lock. With the race detector, the supervisor exits a second later.
 func waitForSupervisorsToExit(t *testing.T, n *node) {
 	t.Helper()
 	wait.For(t, "the supervisors to exit", func() error { return checkNoProcess(n, " supervise ") })

@@ -21,6 +21,6 @@ func TestTunnelThroughNAT(t *testing.T) {
 	home.Node.Process.Kill() // otherwise it would remove its own end of the tunnel
 	f.waitForConnection(vps, address, api.MeshProxyPort)
 	testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
-	f.waitForConfirmation()
+	f.waitForPeersApplied()
 	f.wantBlocked("the former gateway", vps.Host, address, api.MeshProxyPort)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
-// actions implements each step.action.
+// actions maps each value of step.action to the function that performs it.
 var actions = map[string]func(*machine, step) error{
 	"wait": func(*machine, step) error { return nil },
 	"send": func(m *machine, s step) error {

@@ -14,7 +14,7 @@ import (
 const dockerLatency = 100 * time.Millisecond
 
 // serveDocker wraps the fake Docker daemon. It drops the requests of a killed
-// agent. Those that change a container take dockerLatency and can be paused at a
+// agent. Requests that change a container take dockerLatency and can be paused at a
 // breakpoint.
 func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	// The agent detects a Docker restart by a change in the bridge network's ID.
@@ -61,6 +61,8 @@ func (p *agentProcess) serveDocker(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// recordEngineViolation checks the invariants that must hold after every change to the
+// fake Docker daemon, and stores the first violation.
 func (m *machine) recordEngineViolation() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -31,7 +31,7 @@ type fleet struct {
 	model            model
 	machines         []*machine
 	serverGeneration atomic.Int64 // incremented when the server is killed or restored
-	backup           []byte       // pending backup, if any
+	backup           []byte       // server backup that has yet to be restored, if any
 	restored         bool         // the server has been restored from a backup
 
 	rolloutFleetState
@@ -65,7 +65,7 @@ type machine struct {
 	process       *agentProcess // nil while the agent is down
 	clockOffset   atomic.Int64  // nanoseconds added to the machine's wall clock
 	kills         int
-	savedSnapshot *diskSnapshot // pending snapshot, if any
+	savedSnapshot *diskSnapshot // snapshot that revert will restore, if any
 	reverted      bool          // the machine has been reverted to a snapshot
 	revoked       bool
 	usedApps      int // number of preinstalled apps that commands have targeted
@@ -74,7 +74,7 @@ type machine struct {
 	volumes              []string    // volumes that must always exist
 	outage               *time.Timer // ends the last engine outage; nil if there was none
 	nameReserved         atomic.Bool // the next request to create a container fails
-	imagesAllowedToRerun []string    // a container was deleted, possibly before the agent saw it exit
+	imagesAllowedToRerun []string    // images whose container was deleted, possibly before the agent saw it exit
 
 	rolloutMachineState
 	partitioned atomic.Bool               // requests to the server fail
@@ -199,7 +199,7 @@ func (m *machine) revert() error {
 	return m.start()
 }
 
-// restoreBackup restores the server from the pending backup.
+// restoreBackup restores the server from f.backup.
 func (f *fleet) restoreBackup() {
 	f.serverGeneration.Add(1)
 	f.mu.Lock()
@@ -273,7 +273,8 @@ func (t agentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errConnectionLost
 }
 
-// breakpoint pauses a request of a machine that reaches point.
+// A breakpoint pauses one request from a machine's agent when the request reaches
+// point, such as "before ack".
 type breakpoint struct {
 	machine *machine
 	point   string
@@ -309,8 +310,8 @@ func (p *agentProcess) pauseAtBreakpoint(ctx context.Context, points ...string) 
 	return bp.drop || p.dead
 }
 
-// setBreakpoint sets a step's one-shot breakpoint, if it has one. awaitHit
-// waits up to 15s for a request to hit it, and release resumes that request.
+// setBreakpoint sets the one-shot breakpoint of step s, if s has one. awaitHit waits
+// up to 15s for a request to hit the breakpoint, and release resumes that request.
 func (m *machine) setBreakpoint(s step) (awaitHit func() (release func())) {
 	noop := func() {}
 	if s.breakAt == "" {

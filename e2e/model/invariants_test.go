@@ -36,7 +36,7 @@ const (
 type trackedCommand struct {
 	id, kind             string
 	image                string // image of the container that it affects
-	mayResumeAfterRevert bool   // the machine was reverted to a time when it may have been running
+	mayResumeAfterRevert bool   // the machine was reverted to a snapshot in which the command was acked
 	machine              *machine
 	undone               int // effects erased by reverting the machine
 	lastState            api.State
@@ -196,7 +196,8 @@ func reachable(from, to api.State) bool {
 }
 
 // settle starts any stopped agents, waits up to ten minutes for all commands to
-// finish and the stackModel app to converge, and runs the final checks.
+// finish and for the app that [stackModel] deploys to converge, and runs the final
+// checks.
 func (f *fleet) settle() (violations error) {
 	for _, m := range f.machines {
 		if m.process == nil {
@@ -254,16 +255,16 @@ func (f *fleet) checkEvents() (violations error) {
 	if err != nil {
 		return err
 	}
-	after := map[string]api.State{}
+	nextState := map[string]api.State{}
 	for _, e := range events.Items {
 		state := api.State(strings.TrimPrefix(e.Kind, "command_"))
 		if !slices.Contains(api.States, state) {
 			continue
 		}
-		if next := after[e.Subject]; next != "" && !state.CanTransitionTo(next) {
+		if next := nextState[e.Subject]; next != "" && !state.CanTransitionTo(next) {
 			violations = errors.Join(violations, fmt.Errorf("%w: %s followed %s", errInvalidTransition, next, state))
 		}
-		after[e.Subject] = state
+		nextState[e.Subject] = state
 	}
 	return violations
 }

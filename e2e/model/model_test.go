@@ -31,7 +31,7 @@ type scenario struct {
 // step is one action on a machine or the server. It may set a breakpoint, which
 // holds a request until the next step's action is complete.
 type step struct {
-	action  string        // key of actions
+	action  string        // key in the actions map
 	machine int           // index into fleet.machines
 	variant int           // 0 to 3; the meaning depends on the action
 	breakAt string        // one of model.breakpoints
@@ -115,7 +115,8 @@ func (m model) drawScenario(rt *rapid.T) scenario {
 	return s
 }
 
-// drawUniform is like rapid.SampledFrom, which strongly favors the first choices.
+// drawUniform picks one of choices with roughly equal probability, unlike
+// rapid.SampledFrom, which strongly favors the first choices.
 func drawUniform(t *rapid.T, choices []string, label string) string {
 	n := 0
 	for _, bit := range rapid.SliceOfN(rapid.Bool(), 8, 8).Draw(t, label) {
@@ -244,8 +245,8 @@ func (f *fleet) run(steps []step) error {
 // responses, disk rollbacks, restores and clock jumps. Every command must
 // finish, and its reported state must always match its effects. Scenarios for
 // the multi-service app (stackModel) also inject Docker faults, and the app must
-// converge without unnecessary restarts. In those for a fleet (rolloutModel), every
-// node must converge once the faults stop, and max_parallel must always hold.
+// converge without unnecessary restarts. In rollout scenarios (rolloutModel), every
+// node must converge once the faults stop, and max_parallel must never be exceeded.
 //
 // Seeds are fixed except under make soak, where rapid shrinks a failure and
 // prints its seed. A seed determines the scenario but not goroutine scheduling,
@@ -292,8 +293,8 @@ func (b baseline) runRandomScenarios(t *testing.T) {
 	}
 }
 
-// regressions holds, by model, scenarios that exposed bugs and are rarely
-// generated. Add failures found by make soak here.
+// regressions holds scenarios that exposed bugs and are rarely generated, by model
+// name and then by description. Add failures found by make soak here.
 var regressions = map[string]map[string][]step{
 	"commands": {
 		"disk reverted after the server saw an agent restart": {

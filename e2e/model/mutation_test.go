@@ -49,7 +49,8 @@ func hideFirstCommand() faultnet.Handler {
 	})
 }
 
-// loseWrites makes every crash revert the data to its state at the first crash.
+// loseWrites makes every crash revert the data directory of the killed process to
+// its state at the first crash.
 func loseWrites(f *fleet) {
 	first := ""
 	f.alterDirAfterKill = func(dir string) string {

@@ -11,7 +11,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
-// rolloutModel lets the controller manage one stateless app on a changing fleet.
+// rolloutModel describes scenarios in which the server rolls out one stateless app
+// while nodes join, fail and change labels.
 var rolloutModel = model{
 	machines: []int{4},
 	minSteps: 5, maxSteps: 14,
@@ -103,7 +104,8 @@ func installFleetApp(m *machine) error {
 	return m.deployRevision(firstRevision)
 }
 
-// prepareRollouts records the state of the baseline and lets its nodes connect.
+// prepareRollouts records the revision and labels that every scenario starts with,
+// and waits for the nodes to connect.
 func prepareRollouts(f *fleet) {
 	f.mu.Lock()
 	f.revisions, f.policy = []revision{firstRevision}, firstRevision.policy

@@ -20,17 +20,18 @@ const (
 	errJobRerun              violation = "a job was run again"
 )
 
-// expectation is the state that the stack should have, given the results of the
-// operations. If an operation's outcome is unknown, the fields that it could have
-// changed are marked as unknown too.
+// expectation is the state that the stack (the app in stackCompose) should have,
+// given the results of the operations. If an operation's outcome is unknown, the
+// fields that it could have changed are marked as unknown too.
 type expectation struct {
-	known       bool            // current is valid
+	known       bool            // whether the field current is valid
 	current     operation       // the deploy in effect; zero after a removal
 	running     map[string]bool // by service; absent if unknown
-	mustNotStop map[string]bool // images whose containers had no reason to be stopped
+	mustNotStop map[string]bool // by image; true if no operation should stop its containers
 	maxJobRuns  map[string]int  // by image
 }
 
+// isBroken reports whether op deploys an image that crashes or is unhealthy.
 func (op operation) isBroken() bool {
 	images := fmt.Sprint(op.images)
 	return strings.Contains(images, "crash") || strings.Contains(images, "unhealthy")
@@ -41,7 +42,7 @@ func (e *expectation) apply(op operation, state api.State) {
 	if state == api.Canceled || state == api.Expired {
 		return
 	}
-	succeeded, undone := state == api.Succeeded, state == api.Failed && op.kind == "deploy"
+	succeeded, rolledBack := state == api.Succeeded, state == api.Failed && op.kind == "deploy"
 	if image := op.images[stackJob]; !e.known || image != e.current.images[stackJob] {
 		e.maxJobRuns[image]++
 	}
@@ -62,11 +63,11 @@ func (e *expectation) apply(op operation, state api.State) {
 		}
 		if run := op.kind != "stop" && op.kind != "remove"; succeeded {
 			e.running[service] = run
-		} else if !undone && run != wasRunning {
+		} else if !rolledBack && run != wasRunning {
 			delete(e.running, service)
 		}
 	}
-	if op.kind == "deploy" && !undone {
+	if op.kind == "deploy" && !rolledBack {
 		e.known, e.current = succeeded, op
 	} else if op.kind == "remove" {
 		e.known, e.current = succeeded, operation{}
@@ -78,7 +79,9 @@ func (m *machine) expectedState(commands []api.CommandStatus) (e expectation, vi
 	e = expectation{running: map[string]bool{}, mustNotStop: map[string]bool{}, maxJobRuns: map[string]int{}}
 	for i, op := range m.operations {
 		var c api.CommandStatus
-		// Every snapshot and backup includes the first operation.
+		// After the machine or the server has been restored to an earlier state, only
+		// the result of the first operation is reliable, because every snapshot and
+		// backup includes that operation. The other outcomes count as unknown.
 		if j := slices.IndexFunc(commands, func(c api.CommandStatus) bool { return c.ID == op.commandID }); j >= 0 &&
 			(i == 0 || !m.reverted && !m.restored) {
 			c = commands[j]

@@ -85,7 +85,8 @@ type operation struct {
 	images          map[string]string // image by service; set only for a deploy
 }
 
-// imageName returns an image that behaves as package fakedocker describes.
+// imageName returns the image name for a version of a service. Its suffix, such as
+// "-crash", selects how package fakedocker simulates the container.
 func imageName(service string, version int, broken bool) string {
 	switch {
 	case broken && (service == "db" || service == "proxy"):

@@ -133,6 +133,7 @@ func TestAgentBehindRealProxies(t *testing.T) {
 // Each table in docs/proxies.md must list exactly the tested cases and quote the
 // message that the tests expect.
 func TestDocumentedProxiesMatchTests(t *testing.T) {
+	// Expected messages, by table name and then by case name.
 	messages := map[string]map[string]string{"forward": {}, "reverse": {}, "quirks": {}, "outages": {}}
 	for name, route := range forwardRoutes(addresses{}) {
 		messages["forward"][name] = route.Want.Message

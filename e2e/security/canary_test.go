@@ -237,8 +237,8 @@ func (fx *canaryFixture) scanAll(readerState string, pidNames map[int]string) *s
 	return s
 }
 
-// deploy deploys both apps, verifies the version of their secret set and
-// returns their names by PID.
+// deploy deploys docker-app and process-app, and verifies that both use the given
+// version of the secret set "shop". It returns a map from PID to app name.
 func (fx *canaryFixture) deploy(image string, version int64) map[int]string {
 	fx.t.Helper()
 	container := fx.deployCompose(image)
@@ -320,6 +320,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		return err
 	})
 	export, diff := "GET "+api.ExportApp.Path, "GET "+api.DiffApp.Path
+	// want maps the name of each canary to the only places where it may appear.
 	want := map[string][]string{
 		"env value":             {"environ of docker-app", export, diff},
 		"mounted file":          {"agent: app.conf"},

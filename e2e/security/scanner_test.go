@@ -141,13 +141,13 @@ func (s *scanner) scanProcesses(pidNames map[int]string) {
 	}
 }
 
-// scanAPI scans the responses of the operator API's GET endpoints. names fills
+// scanAPI scans the responses of the operator API's GET endpoints. pathParams fills
 // in path parameters.
-func (s *scanner) scanAPI(fleet *testfleet.Fleet, names *strings.Replacer) {
+func (s *scanner) scanAPI(fleet *testfleet.Fleet, pathParams *strings.Replacer) {
 	s.t.Helper()
 	for _, endpoint := range api.OperatorEndpoints {
 		d := endpoint.Describe()
-		path := names.Replace(d.Path)
+		path := pathParams.Replace(d.Path)
 		if d.Method != http.MethodGet || strings.Contains(path, "{") { // lists cover objects addressed by ID
 			continue
 		}
@@ -166,7 +166,7 @@ func (s *scanner) scanAPI(fleet *testfleet.Fleet, names *strings.Replacer) {
 }
 
 // expectOnly verifies that each canary was found in exactly the wanted
-// locations. Requiring those also proves that the scan works.
+// locations. Finding it where it is expected also proves that the scan works.
 func (s *scanner) expectOnly(when string, want map[string][]string) {
 	s.t.Helper()
 	for name, locations := range s.found {

@@ -12,7 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// ignoredFindings lists the testssl checks that do not apply to a private CA.
+// ignoredFindings maps the ID of each testssl check that does not apply to a private
+// CA to the reason.
 var ignoredFindings = map[string]string{
 	"cert_chain_of_trust": "agents pin the CA instead of using public roots",
 	"cert_revocation":     `rotation replaces revocation; see PROTOCOL.md, "CA rotation"`,

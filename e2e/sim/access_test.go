@@ -117,8 +117,8 @@ func TestForgedAccessDocumentIsRejected(t *testing.T) {
 	})
 }
 
-// A node accepts the older grants of a restored server, and a node that has
-// left authorizes no one.
+// After the server is restored from a backup, a node accepts its older list of
+// grants. A node that has left the fleet authorizes no one.
 func TestAccessFollowsRestoreAndLeave(t *testing.T) {
 	t.Parallel()
 	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {

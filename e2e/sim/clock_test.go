@@ -79,7 +79,9 @@ func TestReplayedTrustDocumentCannotSetClock(t *testing.T) {
 			r.URL.RawQuery = "nonce=stale"
 			resp, err := next.RoundTrip(r)
 			if err != nil {
-				panic(http.ErrAbortHandler) // the agent limits its dials after repeated failures
+				// An error is expected here: after repeated failures, the agent rate-limits
+				// its own connection attempts.
+				panic(http.ErrAbortHandler)
 			}
 			replays++
 			defer resp.Body.Close()

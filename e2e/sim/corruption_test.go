@@ -75,7 +75,7 @@ func TestAgentHandlesCorruptStateFiles(t *testing.T) {
 }
 
 // The upgrade record exists only after an upgrade request, and is not recreated.
-// Package launcher tests corrupt binaries.
+// Corrupt agent binaries are tested in package launcher.
 func TestAgentHandlesCorruptUpgradeRecord(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()

@@ -55,7 +55,7 @@ type forgery struct {
 	name     string
 	endpoint api.AnyEndpoint
 	handler  faultnet.Handler
-	state    api.State // where a command stalls during the forgery; empty if it does not
+	state    api.State // state in which the forgery leaves a command stuck, if any
 }
 
 // A TLS-intercepting proxy can deny service, but the agent rejects any response

@@ -154,8 +154,9 @@ func TestCommandsTimeOutWhileDockerHangs(t *testing.T) {
 	})
 }
 
-// Commands run in creation order even if their timestamps are equal. They name
-// the service, because stopping the whole app would interrupt a restart.
+// Commands run in creation order even if their timestamps are equal. Each command
+// names the service, because a stop of the whole app would interrupt an earlier restart
+// instead of waiting for it.
 func TestSimultaneousCommandsRunInOrder(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()

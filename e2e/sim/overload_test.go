@@ -16,6 +16,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
+// The agent honors Retry-After when an overloaded server rejects (sheds) its heartbeats.
+// It repeats the hello field, which describes the machine, only until the server has
+// accepted it.
 func TestAgentBacksOffWhenHeartbeatsAreShed(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	t.Parallel()

@@ -20,7 +20,7 @@ import (
 type requestStats struct {
 	mu             sync.Mutex
 	start          time.Time
-	perSecond      map[string][]int      // response counts by path and second
+	perSecond      map[string][]int      // by URL path, the number of responses in each second since start
 	firstHeartbeat map[int]time.Duration // time of the first heartbeat by agent index
 }
 

@@ -43,7 +43,7 @@ func TestAgentResyncsAfterServerRestore(t *testing.T) {
 		time.Sleep(13 * time.Hour)
 		sim.StartServer()
 		sim.StartAgent(cfg)
-		time.Sleep(15 * time.Second) // the agent renews, which replaces its key
+		time.Sleep(15 * time.Second) // the agent renews its certificate, which replaces its key
 		expectSecretsOnDisk(t, "before the restore", cfg, []string{"lost-value"}, nil)
 		sim.Restore(backup)
 		time.Sleep(time.Minute)

@@ -108,7 +108,7 @@ func TestRolloutInSignedMode(t *testing.T) {
 	})
 }
 
-func TestEnvChangeAndRollbackKeepFleetStopped(t *testing.T) {
+func TestEnvChangeAndRollbackKeepAppStopped(t *testing.T) {
 	runWithFleet(t, func(t *testing.T, f *signedFleet) {
 		setEnv := func(value string) {
 			simfleet.Must(f.Fleet, api.UpdateAppEnv, api.UpdateAppEnvRequest{

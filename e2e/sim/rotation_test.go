@@ -40,8 +40,9 @@ func expectCommandsSucceed(sim *simfleet.Fleet, names ...string) {
 
 // Rotating the CA, signing and sealing (encryption) keys does not require nodes
 // to rejoin. The test covers a node that is online throughout, one that returns
-// during the rotation, joins with the old and new pins, and server restarts. A
-// node that misses the whole rotation reports how to rejoin.
+// during the rotation, nodes that join with the old and the new CA fingerprint
+// (pin), and server restarts. A node that misses the whole rotation reports how to
+// rejoin.
 func TestCARotation(t *testing.T) {
 	t.Parallel()
 	simfleet.Run(t, func(t *testing.T, sim *simfleet.Fleet) {

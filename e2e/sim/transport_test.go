@@ -216,7 +216,7 @@ func TestBrokenLongPollFallsBackToHeartbeat(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handler faultnet.Handler
-		stream  bool
+		stream  bool // the stream is broken too, rather than disabled
 	}{
 		"aborted after 5s":       {faultnet.AbortAfter(5 * time.Second), false},
 		"HTML page":              {faultnet.Respond(200, "text/html", "<h1>Welcome</h1>"), false},
@@ -335,7 +335,8 @@ func TestNudgesAreCoalesced(t *testing.T) {
 		defer closeStream()
 		operatorTransport := &http.Transport{DialContext: sim.DialOperatorAPI, MaxIdleConnsPerHost: 20}
 		defer operatorTransport.CloseIdleConnections()
-		// The server runs only a few requests per token at a time, so a burst needs many.
+		// The server runs only a few requests per token at a time, so a burst needs
+		// many tokens.
 		var clients []*client.Client
 		for i := range operators {
 			req := api.CreateOperatorTokenRequest{Name: fmt.Sprint("operator-", i), Scope: api.ScopeAdmin}

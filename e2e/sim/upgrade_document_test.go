@@ -11,7 +11,9 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/simfleet"
 )
 
-// An outdated agent polls its upgrade document, and accepts only genuine, current ones.
+// An agent whose heartbeats are rejected with upgrade_required polls for its upgrade
+// document, the signed message that names the version to install. The agent must reject
+// a document that was replayed or modified.
 func TestAgentRejectsForgedUpgradeDocuments(t *testing.T) {
 	t.Parallel()
 	for name, handler := range map[string]faultnet.Handler{

@@ -9,8 +9,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// This repeats the proxy faults of the sim suite with the compiled binaries and
-// the real clock.
+// Agents must work through the same proxy quirks and outages that the tests in e2e/sim
+// simulate. This test uses the compiled binaries and the real clock.
 func TestProxyFaultsInRealTime(t *testing.T) {
 	duration := testenv.SoakDuration(t)
 	if duration == 0 {

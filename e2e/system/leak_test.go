@@ -42,10 +42,10 @@ func measureResourceUsage(t testing.TB) resourceUsage {
 	return resourceUsage{runtime.NumGoroutine(), len(entries), m.HeapAlloc}
 }
 
-// expectNoLeak waits for usage to return to the snapshot. It allows the heap to
+// expectNoLeak waits for resource usage to return to u. It allows the heap to
 // grow by slack bytes, and tolerates normal fluctuation in goroutines and open
 // files, such as eight database readers with three files each. The margins are
-// too small to hide a leak in each of 100 iterations.
+// small enough to detect a leak that occurs once in each of 100 iterations.
 func (u resourceUsage) expectNoLeak(t testing.TB, slack uint64) {
 	t.Helper()
 	wait.For(t, "resources to be released", func() error {

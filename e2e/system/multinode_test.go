@@ -144,7 +144,7 @@ func TestNodesConvergeAfterPartitionCrashAndRestore(t *testing.T) {
 	fx.waitForDeployment("partitioned", 2, api.DeploymentRunning)
 	expectAppResponse(t, fx.addrs["partitioned"], "second")
 	machines["restored"].Restore(snapshot)
-	expectAppResponse(t, fx.addrs["restored"], "second") // the snapshot has "first", so this takes a new deploy
+	expectAppResponse(t, fx.addrs["restored"], "second") // the snapshot serves "first", so the server must redeploy
 	fx.waitForDeployment("restored", 2, api.DeploymentRunning)
 
 	fx.waitForPresence("killed", api.Offline)
@@ -225,8 +225,8 @@ type sharedMachine struct {
 	fleet *testfleet.Fleet
 }
 
-// waitForDeployments waits until each node's deployments are in the wanted
-// state, and verifies that the running ones serve HTTP.
+// waitForDeployments waits until each node's deployments are in the state that want
+// gives for the node's name, and verifies that the running ones serve HTTP.
 func (s *sharedMachine) waitForDeployments(when string, want map[string]api.DeploymentState) {
 	s.t.Helper()
 	var all []api.Deployment

@@ -16,9 +16,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// queue serves the four requests of a command. It commits the same rows as the
-// Beckon server before each response, but it reads nothing from the database,
-// checks no credentials and holds only one command per node.
+// queue serves the four requests in a command's lifecycle: send, fetch, ack and post
+// result. It commits the same rows as the Beckon server before each response, but it
+// reads nothing from the database, checks no credentials and holds only one command
+// per node.
 type queue struct {
 	db       *database
 	key      ed25519.PrivateKey

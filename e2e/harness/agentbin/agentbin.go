@@ -26,8 +26,8 @@ import (
 const agentPackage = "./agent/cmd/beckon-agent"
 
 // Real returns the path of the real agent with version v, in a file named
-// beckon-agent that is alone in a temporary directory. Versions of equal length
-// share one run of the linker.
+// beckon-agent that is alone in a temporary directory. The agent is linked once per
+// length of version string, with a placeholder that is then replaced with v.
 func Real(t testing.TB, v string) string {
 	t.Helper()
 	placeholder := strings.Repeat("x", len(v))

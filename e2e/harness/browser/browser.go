@@ -55,7 +55,7 @@ func New(t testing.TB, origin string) *Browser {
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(executable(t)), chromedp.StartTimeout(wait.Timeout),
 		chromedp.DisableGPU, chromedp.IgnoreCertErrors,
-		chromedp.NoSandbox, // its setuid helper cannot run under the launcher
+		chromedp.NoSandbox, // the sandbox's setuid helper cannot run under ./launcher
 		chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("host-resolver-rules", "MAP * 127.0.0.1"), // nothing leaves the machine
 		chromedp.Flag("force-prefers-reduced-motion", true),
@@ -78,7 +78,8 @@ func New(t testing.TB, origin string) *Browser {
 	return b
 }
 
-// executable returns the command that starts Chromium.
+// executable returns the command that starts Chromium. On Linux, it builds ./launcher,
+// a wrapper that hides network interface changes from Chromium.
 func executable(t testing.TB) string {
 	t.Helper()
 	testenv.Tools(t, "chromium")
@@ -121,7 +122,8 @@ func (b *Browser) observe(event any) {
 		}
 	case *page.EventJavascriptDialogOpening:
 		b.report("%s dialog on %s", e.Type, e.URL)
-		// The dialog blocks the page, and a listener must not wait for a command.
+		// The dialog blocks the page, so accept it. That needs a goroutine, because an
+		// event listener must not wait for a DevTools command.
 		go chromedp.Call(b.ctx, page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{Accept: true})
 	}
 }
@@ -140,7 +142,7 @@ func (b *Browser) report(format string, args ...any) {
 func (b *Browser) Open(path string) {
 	b.t.Helper()
 	run(b, chromedp.Navigate(b.origin+path))
-	b.Until("true")
+	b.Until("true") // waits for the page to load
 }
 
 // SetWidth changes the width of the viewport.

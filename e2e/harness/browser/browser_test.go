@@ -22,7 +22,7 @@ func (r *errorRecorder) Errorf(format string, args ...any) {
 	fmt.Fprintf(&r.errors, format+"\n", args...)
 }
 
-func TestProblemsFailTheTest(t *testing.T) {
+func TestPageErrorsFailTheTest(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	testenv.Tools(t, "chromium")
 	problems := map[string]string{
@@ -53,7 +53,9 @@ func TestProblemsFailTheTest(t *testing.T) {
 	}
 }
 
-func TestNewInterfacesDoNotAbortRequests(t *testing.T) {
+// Chromium normally aborts requests when the host's network interfaces change, which
+// happens whenever a test creates a network namespace.
+func TestNewNetworkInterfacesDoNotAbortRequests(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	// The TLS handshake stalls until the server starts.
 	site := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -66,7 +68,7 @@ func TestNewInterfacesDoNotAbortRequests(t *testing.T) {
 	}()
 	for range 3 {
 		netns.New(t)
-		time.Sleep(500 * time.Millisecond) // nothing signals that a change was ignored
+		time.Sleep(500 * time.Millisecond) // give Chromium time to react; there is no event to wait for
 	}
 	site.StartTLS()
 	if err := <-done; err != nil {

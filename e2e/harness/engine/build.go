@@ -13,8 +13,8 @@ var (
 )
 
 // ImportNodeJS creates an image with Debian's Node.js and npm, in which a static
-// site can be built. Its other utilities are BusyBox. Only make test-full sets up
-// the packages.
+// site can be built. BusyBox provides the other utilities. The Debian packages
+// are available only under `make test-full`.
 func (e *Engine) ImportNodeJS(name string) {
 	e.t.Helper()
 	source := unpackedPath(e.t, "build", "nodejs")
@@ -32,9 +32,10 @@ func (e *Engine) ImportNginx(name string) {
 // image, and the BusyBox run image that its metadata names. runImage must include a
 // registry host and a tag.
 //
-// The builder detects a Procfile with a line "web: COMMAND", which becomes the
-// entrypoint. It first runs the source's build.sh, if any, with the build's
-// variables and with CACHE_DIR set to a directory that is retained between builds.
+// The builder looks for a Procfile with a line "web: COMMAND" and makes COMMAND the
+// image's entrypoint. If the source has a build.sh, the builder runs that first, with
+// the build's variables and with CACHE_DIR set to a directory that is retained between
+// builds.
 func (e *Engine) ImportBuildpacksBuilder(name, runImage string) {
 	e.t.Helper()
 	e.Import(Image{Name: runImage, Instructions: []string{"USER 1001:1000"}})

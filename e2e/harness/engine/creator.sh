@@ -1,6 +1,6 @@
 #!/bin/sh
-# A stand-in for the creator of the Cloud Native Buildpacks lifecycle. It checks
-# what the Platform API requires of a platform and exports to an OCI layout.
+# A fake of the "creator" binary from the Cloud Native Buildpacks lifecycle. It checks
+# that its caller follows the Platform API, and exports the image to an OCI layout.
 #
 # Its only buildpack detects a Procfile, runs build.sh if there is one, and makes
 # the Procfile's web process the image's entrypoint.

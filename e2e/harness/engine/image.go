@@ -60,8 +60,9 @@ func (e *Engine) RootFS(image Image) string {
 	return filepath.Join(dir, "rootfs.tar")
 }
 
-// cachedArchive returns the path of the archive that a script writes to its first
-// argument. It runs the script again only if the script or the binary has changed.
+// cachedArchive returns the path of a cached image archive. If the archive does not
+// exist, it runs the bash script, which must write the archive to $1. The cache key is
+// the script's text and the modification time of the file at the path binary.
 func (e *Engine) cachedArchive(name, binary, script string, args ...string) string {
 	e.t.Helper()
 	info, err := os.Stat(binary)

@@ -12,7 +12,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Machine is an [Engine] whose namespaces do not depend on its daemon. Processes
+// Machine is an [Engine] whose Linux namespaces outlive its Docker daemon. Processes
 // started with Enter survive a restart of Docker, and Docker need not run at all.
 type Machine struct {
 	*Engine

@@ -52,7 +52,7 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	header := r.Header.Clone()
 	header.Del("If-None-Match")
 	c := client.New("https://"+r.URL.Host, t.next, header)
-	queue.Commands = slices.DeleteFunc(queue.Commands, func(raw json.RawMessage) bool { return t.take(c, raw) })
+	queue.Commands = slices.DeleteFunc(queue.Commands, func(raw json.RawMessage) bool { return t.interceptBuildCommand(c, raw) })
 	body, err := json.Marshal(queue)
 	if err != nil {
 		return nil, err
@@ -61,8 +61,8 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// take reports whether raw is a build command, and records it if it is new.
-func (b *Builder) take(c *client.Client, raw json.RawMessage) bool {
+// interceptBuildCommand reports whether raw is a build command, and records it if it is new.
+func (b *Builder) interceptBuildCommand(c *client.Client, raw json.RawMessage) bool {
 	var item api.CommandItem
 	var command api.Command
 	var payload api.BuildPayload
@@ -102,7 +102,7 @@ type Task struct {
 	client        *client.Client
 	commandID, id string
 	startedAt     time.Time
-	lines         int64
+	lines         int64 // number of log lines sent so far
 }
 
 func call[Req, Res any](task *Task, e api.Endpoint[Req, Res], req Req) Res {

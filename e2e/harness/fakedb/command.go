@@ -29,7 +29,8 @@ type payload struct {
 	api.Upload
 }
 
-// execute performs a command's transfers and returns its output.
+// execute simulates a command, including any file upload or download, and returns the
+// command's output.
 func (s session) execute(ctx context.Context, c api.Command, secrets api.CommandSecrets) (any, error) {
 	var p payload
 	if err := json.Unmarshal(c.Payload, &p); err != nil {
@@ -72,7 +73,8 @@ func (s session) addNetwork(databaseID string) error {
 	return err
 }
 
-// apply changes the node's state. file is the dump or backup that the command reads.
+// apply applies a command to the node's simulated databases and backups, and returns
+// the command's output. file is the dump or backup that the command reads.
 func (n *Node) apply(c api.Command, p payload, file []byte) any {
 	n.mu.Lock()
 	defer n.mu.Unlock()

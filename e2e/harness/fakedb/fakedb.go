@@ -4,8 +4,9 @@
 // A [Node] wraps the agent's transport and runs the db.*, volume.* and backup.*
 // commands in its place. The server is real, and so are the encrypted transfers. A
 // database holds only the bytes that were last imported or restored, and its
-// backups contain the same bytes. The agent's journal lacks these commands, so
-// after a restart the server may record that the node's state was reverted.
+// backups contain the same bytes. These commands never reach the agent's journal, so
+// after an agent restart the server may conclude that the journal was rolled back
+// and record a node_state_reverted event.
 package fakedb
 
 import (
@@ -38,9 +39,11 @@ const (
 type Node struct {
 	stateDir string
 
-	mu        sync.Mutex // holding it during a request would stop a fake clock
-	databases map[string]*database
-	backups   map[string][]byte
+	// mu must not be held during an HTTP request: synctest's fake clock does not
+	// advance while a goroutine waits for a mutex.
+	mu        sync.Mutex
+	databases map[string]*database // by database ID
+	backups   map[string][]byte    // backup contents by backup ID
 }
 
 type database struct {
@@ -61,7 +64,7 @@ func (n *Node) Wrap(t testing.TB, engine *fakedocker.Engine, next http.RoundTrip
 }
 
 type transport struct {
-	session // without a client
+	session // RoundTrip copies it and sets the client for each request
 	next    http.RoundTripper
 }
 
@@ -74,7 +77,7 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch r.URL.Path {
 	case api.Heartbeat.Path:
 		r = r.Clone(r.Context())
-		size, err := editJSON(&r.Body, offerDatabases)
+		size, err := editJSON(&r.Body, advertiseDatabaseSupport)
 		if err != nil {
 			return nil, err
 		}
@@ -113,7 +116,7 @@ func editJSON[T any](body *io.ReadCloser, edit func(*T) error) (int64, error) {
 	return int64(len(data)), err
 }
 
-func offerDatabases(beat *api.HeartbeatRequest) error {
+func advertiseDatabaseSupport(beat *api.HeartbeatRequest) error {
 	if h := beat.Health; h != nil {
 		h.IsolationError = ""
 		h.Features = append(h.Features,

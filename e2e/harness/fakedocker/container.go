@@ -157,7 +157,8 @@ func (c *Container) apply(action string, now time.Time) {
 	}
 }
 
-// run starts the container, which behaves as the package comment describes.
+// run starts the container. Words in its image name, such as "crash", determine how
+// it behaves; see the package comment.
 func (c *Container) run(now time.Time) {
 	c.State.Running, c.State.StartedAt, c.State.ExitCode = true, now, 0
 	c.writeLine(now, "")

@@ -135,8 +135,8 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case segments[0] == "containers" && segments[2] == "logs":
 		e.serveLogs(w, r, segments[1])
 	default:
-		// Buffer both directions. Blocking on the network with the lock held
-		// would stop a fake clock.
+		// Buffer the request and the response. Blocking on the network with e.mu held
+		// would keep the fake clock of a synctest test from advancing.
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			panic(http.ErrAbortHandler)

@@ -11,7 +11,7 @@ import (
 )
 
 // WriteLog appends n lines to the log of each container of an image. The text
-// of a line is its number. Each start also writes a line.
+// of a line is its number. Starting a container also writes a line.
 func (e *Engine) WriteLog(image string, n int) {
 	e.Modify(image, func(c *Container) {
 		for range n {
@@ -43,7 +43,8 @@ func (e *Engine) notify() {
 	e.changed = make(chan struct{})
 }
 
-// serveLogs ignores the since parameter, which the agent also applies itself.
+// serveLogs serves a container's log. It ignores the since parameter, because the
+// agent also filters lines by time.
 func (e *Engine) serveLogs(w http.ResponseWriter, r *http.Request, id string) {
 	snapshot := func() (Container, <-chan struct{}) {
 		e.mu.Lock()

@@ -33,11 +33,12 @@ type Agent struct {
 	Failing      map[api.Collector]string // error of each failing collector
 
 	client   *client.Client
-	snapshot string
+	snapshot string // ID of the last committed inventory snapshot
 }
 
-// Join joins a cluster as the Helm command of token would. dial must connect to the
-// server's agent listener.
+// Join registers a simulated cluster with the server, using the settings of the Helm
+// install command that came with token. dial must connect to the server's agent
+// listener.
 func Join(
 	t testing.TB, token api.CreatedJoinToken, dial func(ctx context.Context, network, address string) (net.Conn, error),
 ) *Agent {

@@ -69,7 +69,8 @@ func enableUpgrades(heartbeat *http.Request) error {
 	return err
 }
 
-// Upgrade is a request that a node has fetched. Its methods fail the test on error.
+// Upgrade is an upgrade request that a node has fetched from the server. Its methods
+// fail the test on error.
 type Upgrade struct {
 	api.DesiredVersion
 	t      testing.TB

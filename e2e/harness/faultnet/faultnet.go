@@ -27,8 +27,8 @@ type Injector struct {
 
 	mu        sync.Mutex
 	closed    bool
-	handlers  map[string]Handler // keyed by route pattern
-	requests  map[string][]time.Time
+	handlers  map[string]Handler     // keyed by route pattern
+	requests  map[string][]time.Time // time of each request, keyed by route pattern
 	upstreams []http.RoundTripper
 }
 

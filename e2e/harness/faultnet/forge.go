@@ -22,7 +22,7 @@ func ForgeError(c api.Code) Handler {
 // RewriteBody forwards the request and rewrites the response body.
 func RewriteBody(rewrite func(body []byte) []byte) Handler {
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-		resp := fetch(r, next)
+		resp := forwardAndBuffer(r, next)
 		resp.writeTo(w, rewrite(resp.body))
 	}
 }
@@ -32,7 +32,7 @@ func ReplayFirst() Handler {
 	var once sync.Once
 	var first bufferedResponse
 	return func(w http.ResponseWriter, r *http.Request, next http.RoundTripper) {
-		resp := fetch(r, next)
+		resp := forwardAndBuffer(r, next)
 		once.Do(func() { first = resp })
 		first.writeTo(w, first.body)
 	}
@@ -44,7 +44,7 @@ type bufferedResponse struct {
 	body []byte
 }
 
-func fetch(r *http.Request, next http.RoundTripper) bufferedResponse {
+func forwardAndBuffer(r *http.Request, next http.RoundTripper) bufferedResponse {
 	var resp bufferedResponse
 	body := new(bytes.Buffer)
 	relay(r, next, func(head *http.Response) { resp.Response = head }, body)

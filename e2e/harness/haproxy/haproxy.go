@@ -48,10 +48,10 @@ type Addrs struct{ Agents, Operators string }
 // Config configures a [Proxy].
 type Config struct {
 	Mode Mode
-	// Listen holds the proxy's addresses. Like a server, it serves the operator API
-	// over plain HTTP on a loopback address.
+	// Listen holds the proxy's addresses. Like a Beckon server, the proxy serves the
+	// operator API over plain HTTP if that API's address is a loopback address.
 	Listen  Addrs
-	A, B    Addrs
+	A, B    Addrs  // addresses of the two Beckon servers
 	FleetCA string // path of ca.crt, which must exist when the proxy starts
 }
 
@@ -75,7 +75,7 @@ func New(t testing.TB, cfg Config) *Proxy {
 		agents.Addr().String(), operators.Addr().String())
 	p.Certificate = p.writeFile("site.crt", cert)
 
-	common, agentSection := documented(t, "haproxy"), documented(t, "haproxy-"+string(cfg.Mode))
+	common, agentSection := configFromGuide(t, "haproxy"), configFromGuide(t, "haproxy-"+string(cfg.Mode))
 	if operators.Addr().IsLoopback() {
 		common = withoutTLS(common)
 	}
@@ -95,8 +95,9 @@ func New(t testing.TB, cfg Config) *Proxy {
 	return p
 }
 
-// documented returns the guide's code block that is marked "config: NAME".
-func documented(t testing.TB, name string) string {
+// configFromGuide returns the code block of the high availability guide that is
+// marked "config: NAME".
+func configFromGuide(t testing.TB, name string) string {
 	t.Helper()
 	const guide = "docs/high-availability.md"
 	config := markdown.Document(repofile.Read(t, guide)).Block("config: " + name)
@@ -106,7 +107,7 @@ func documented(t testing.TB, name string) string {
 	return config
 }
 
-// withoutTLS removes the TLS options, which end their lines.
+// withoutTLS removes the "ssl" option, and everything after it, from each line.
 func withoutTLS(config string) string {
 	lines := strings.Split(config, "\n")
 	for i := range lines {
@@ -143,7 +144,8 @@ func (p *Proxy) WaitForServer(name string) {
 	})
 }
 
-// Path returns the path of HAProxy's binary, which it requires like [testenv.Tools].
+// Path returns the path of HAProxy's binary. If HAProxy is not installed, it skips
+// or fails the test; see [testenv.Tools].
 func Path(t testing.TB) string {
 	t.Helper()
 	path, _ := exec.LookPath("haproxy") // only root has /usr/sbin in its PATH

@@ -1,6 +1,6 @@
 // Package helm gives tests access to the beckon-kube-agent chart. Under make
-// test-full they can run Helm, which scripts/setup.sh builds. At other levels they
-// can read manifests that Helm rendered earlier.
+// test-full they can run Helm, which scripts/setup.sh builds. In other test runs they
+// can read checked-in manifests that Helm rendered earlier.
 package helm
 
 import (

@@ -71,8 +71,8 @@ func (n *NAT) ForwardPort(protocol string, port int) {
 		protocol, port, privateIP))
 }
 
-// ChangeAddress gives the router a new public address. The kernel discards the
-// mappings of the old one. It can be called up to four times.
+// ChangeAddress gives the router a new public address. The kernel discards the NAT
+// mappings of the old address. ChangeAddress can be called up to four times.
 func (n *NAT) ChangeAddress() {
 	n.in.t.Helper()
 	old := netip.MustParseAddr(n.IP)

@@ -1,10 +1,10 @@
 // Package kube installs and runs beckon-kube-agent in a Kubernetes cluster, which is
 // either a [kubetest.Server] or a real one.
 //
-// Under make test-full, Helm installs the chart. At other levels, the package applies
-// the checked-in manifests. It then acts as the kubelet: it runs the agent as a local
-// process with the arguments, environment, volumes and service account of the chart's
-// Deployment.
+// Under make test-full, Helm installs the chart. Otherwise, the package applies the
+// checked-in manifests. In both cases, it then acts as the kubelet: it runs the agent
+// as a local process with the arguments, environment, volumes and service account of
+// the chart's Deployment.
 package kube
 
 import (

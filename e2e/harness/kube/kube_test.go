@@ -8,7 +8,9 @@ import (
 	"github.com/beckon-fleet/beckon/internal/kubetest"
 )
 
-// A test API server stands in for the real cluster.
+// When $BECKON_TEST_KUBECONFIG selects a real cluster, the harness makes all pods
+// unschedulable and deletes the objects that it created when the test ends. Here, a test
+// API server stands in for the real cluster.
 func TestRealClusterRunsNoPodsAndIsCleanedUp(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	standIn := New(t)

@@ -120,7 +120,8 @@ func (r *Release) mountVolumes(t testing.TB) {
 	}
 }
 
-// environment returns the container's environment, with paths moved into r.root.
+// environment returns the container's environment variables. Absolute paths are
+// prefixed with r.root, the directory that stands in for the pod's file system.
 func (r *Release) environment(t testing.TB) []string {
 	t.Helper()
 	server, err := url.Parse(r.cluster.config.Host)

@@ -20,7 +20,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Namespace is a network namespace. The addresses are empty if it is isolated.
+// Namespace is a network namespace. The addresses are empty if it was created by
+// [NewIsolated].
 type Namespace struct {
 	GatewayIP  string // host address reachable from the namespace; proxies listen here
 	ExternalIP string // host address unreachable from the namespace; the server listens here
@@ -80,8 +81,8 @@ func NewIsolated(t testing.TB) *Namespace {
 }
 
 // createVeth connects the namespace to the host. It picks a random subnet of
-// 198.18.0.0/16, which RFC 2544 reserves for benchmarks and the mesh does not use
-// by default.
+// 198.18.0.0/16, which RFC 2544 reserves for benchmarks and which Beckon's WireGuard
+// mesh does not use by default.
 func (ns *Namespace) createVeth() error {
 	for inUse := true; inUse; {
 		base := net.IPv4(198, 18, byte(rand.N(256)), byte(16*rand.N(16)))

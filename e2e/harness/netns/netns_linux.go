@@ -26,7 +26,8 @@ func (ns *Namespace) Do(fn func() error) error {
 		return err
 	}
 	err = fn()
-	// The thread must not exit, because that would kill the processes it started.
+	// Restore the namespace and unlock the thread. Go would otherwise terminate the
+	// thread along with the goroutine, which would kill the processes that it started.
 	if restoreErr := unix.Setns(int(host.Fd()), unix.CLONE_NEWNET); restoreErr != nil {
 		return errors.Join(err, restoreErr)
 	}

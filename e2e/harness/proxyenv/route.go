@@ -23,7 +23,7 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// Route is a network path from the namespace to the server.
+// Route is a network path to the server from the network namespace in which agents run.
 type Route struct {
 	ServerURL string // value of --url
 	ProxyURL  string // value of HTTPS_PROXY
@@ -33,7 +33,7 @@ type Route struct {
 	Want      Expectation
 }
 
-// uploadApp uploads the test app, padded so that it takes several reads.
+// uploadApp uploads the test app, padded so that downloading it takes several reads.
 func (env *Env) uploadApp() {
 	var archive bytes.Buffer
 	zw := gzip.NewWriter(&archive)

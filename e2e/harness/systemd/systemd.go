@@ -24,9 +24,9 @@ const bootScript = `mount -o remount,bind,rw /sys/fs/cgroup/systemd || mount -o 
 rm -f /.dockerenv
 exec /lib/systemd/systemd`
 
-// Host is a private container engine that runs machines. They can reach each
-// other, and listeners of the test at Network.GatewayIP. The test can reach
-// their published ports at Network.InternalIP.
+// Host is a private container engine that runs machines. The machines can reach each
+// other, and can reach the test's listeners at Network.GatewayIP. The test can reach
+// the machines' published ports at Network.InternalIP.
 type Host struct{ *engine.Engine }
 
 // NewHost starts an engine and imports the machine image, which
@@ -137,7 +137,7 @@ func (m *Machine) Reboot() {
 	m.waitForBoot()
 }
 
-// Destroy cuts the machine's power and deletes its disk.
+// Destroy kills the machine without a clean shutdown and deletes its files.
 func (m *Machine) Destroy() {
 	m.t.Helper()
 	m.docker("rm", "--force", "--volumes", m.Name)

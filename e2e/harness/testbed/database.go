@@ -96,7 +96,8 @@ func (b *Database) WaitForDatabaseFeature() {
 	})
 }
 
-// CreateDatabase creates a database on this node that the app "client" may link to.
+// CreateDatabase creates a database on this node and allows the app "client" to
+// link to it.
 func (b *Database) CreateDatabase(name string, flags ...string) {
 	b.t.Helper()
 	b.Beckon(append([]string{

@@ -14,7 +14,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/wait"
 )
 
-// EchoImage runs the command in the directory echoapp. [NewIngress] creates it.
+// EchoImage is the image of the test HTTP server whose source is in ./echoapp.
+// [NewIngress] creates the image.
 const EchoImage = "example.test/echo:1"
 
 // Ingress is a testbed for a node that runs Caddy. The agent shares all of the

@@ -53,12 +53,12 @@ func (b *Testbed) transport(node string, dial connectproxy.DialFunc, ip string) 
 type LoadResult struct {
 	Sent     int
 	Failures []string
-	Versions map[string]int // successful responses by $VERSION
-	Delayed  int            // requests that took over 250 ms longer than their delay parameter
-	MaxDelay time.Duration
+	Versions map[string]int // number of successful responses, by the echo app's $VERSION
+	Delayed  int            // requests that took over 250 ms longer than the app was asked to wait
+	MaxDelay time.Duration  // longest response time, excluding that wait
 }
 
-// StartLoad calls [StartLoad] with 200 requests per second.
+// StartLoad calls the package-level [StartLoad] with 200 requests per second.
 func (b *Ingress) StartLoad(plainHost, tlsHost string) (stop func() LoadResult) {
 	return StartLoad(b.t, b.Transport(), 200, plainHost, tlsHost)
 }
@@ -92,7 +92,7 @@ func StartLoad(
 		if i%21 == 0 {
 			delay = 1500 * time.Millisecond
 		}
-		version, err := echo(client.transport, method, fmt.Sprintf("%s/?delay=%s", client.url, delay), fmt.Sprint(i))
+		version, err := sendEchoRequest(client.transport, method, fmt.Sprintf("%s/?delay=%s", client.url, delay), fmt.Sprint(i))
 		excess := time.Since(start) - delay
 		mu.Lock()
 		defer mu.Unlock()
@@ -125,7 +125,9 @@ func StartLoad(
 	return stop
 }
 
-func echo(t *http.Transport, method, url, body string) (version string, err error) {
+// sendEchoRequest sends one request to the echo app, checks that the response repeats
+// the body, and returns the version that the app reported.
+func sendEchoRequest(t *http.Transport, method, url, body string) (version string, err error) {
 	if method == http.MethodGet {
 		body = ""
 	}

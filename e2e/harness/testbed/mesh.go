@@ -24,8 +24,9 @@ import (
 // publicAgentAddr is where the nodes of a [Mesh] reach the server.
 const publicAgentAddr = internet.ServiceIP + ":8443"
 
-// Mesh is a server and a client on a simulated internet. It starts without nodes,
-// so the embedded testbed has no node or engine.
+// Mesh is a testbed for the WireGuard mesh: a Beckon server and a client host on a
+// simulated internet. It starts without nodes, so the embedded testbed has no node
+// or engine.
 type Mesh struct {
 	*Testbed
 	Internet *internet.Internet
@@ -103,7 +104,8 @@ type MeshNodeConfig struct {
 	Proxied bool
 }
 
-// MeshNode is a node on its own machine, whose FORWARD policy is DROP.
+// MeshNode is a node on its own simulated machine, whose iptables FORWARD policy is
+// DROP.
 type MeshNode struct {
 	*Testbed
 	Host    *internet.Host

@@ -97,7 +97,7 @@ func (b *Testbed) withNewEngine() *Testbed {
 }
 
 // intercept starts a TLS-intercepting proxy and configures the server, which must
-// not be running yet, to send agents to it.
+// not be running yet, to advertise the proxy's address as its agent URL.
 func (b *Testbed) intercept(options ...func(*http.Server)) *mitmproxy.Proxy {
 	b.t.Helper()
 	listener := b.listen(b.Engine.Network.GatewayIP)

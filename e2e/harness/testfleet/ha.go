@@ -112,7 +112,8 @@ func (f *Fleet) NewServer(name string) *Server {
 	return s
 }
 
-// StartServer starts one of [Fleet.Servers] and waits until it receives requests.
+// StartServer starts one of [Fleet.Servers] and waits until it is ready and the load
+// balancer, if any, routes requests to it.
 func (f *Fleet) StartServer(s *Server) {
 	f.t.Helper()
 	f.runServer(s)
@@ -135,8 +136,9 @@ func (f *Fleet) runServer(s *Server) {
 	f.ServerProcess = f.Servers[0].Process
 }
 
-// Via returns a view of the fleet that bypasses the load balancer: its requests, and
-// the nodes that it joins, reach only s. The view must not start or stop servers.
+// Via returns a shallow copy of f that bypasses the load balancer. Requests sent with
+// the copy, and nodes joined with it, reach only s. Do not use the copy to start or
+// stop servers.
 func (f *Fleet) Via(s *Server) *Fleet {
 	view := *f
 	view.AgentAddr, view.OperatorAddr, view.joinURL = s.AgentAddr, s.OperatorAddr, "https://"+s.AgentAddr

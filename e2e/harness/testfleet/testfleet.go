@@ -89,8 +89,9 @@ func New(t testing.TB, cfg Config) *Fleet {
 	return f
 }
 
-// ForSubtest returns a view of a running fleet whose nodes, logs and failures
-// belong to t. The view must not start or stop the server.
+// ForSubtest returns a copy of a running fleet that shares its server but reports
+// failures to t. Nodes that join through the copy, and their logs, are cleaned up when
+// t ends. Do not use the copy to start or stop the server.
 func (f *Fleet) ForSubtest(t testing.TB) *Fleet {
 	view := *f
 	view.t, view.logDir = t, t.TempDir()

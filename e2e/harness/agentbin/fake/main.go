@@ -1,5 +1,6 @@
-// Command fake is a broken agent. The last line of its own executable is an
-// agentbin.Behavior in JSON, so that one build serves every test.
+// Command fake simulates a broken agent in upgrade tests. It reads its configuration,
+// an agentbin.Behavior in JSON, from a line appended to its own executable, so that
+// it needs to be compiled only once for all tests.
 package main
 
 import (
