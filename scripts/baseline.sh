@@ -13,7 +13,7 @@ documents=(agent operator messages)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# collect writes the current documents to $work.
+# collect writes the current OpenAPI documents to $work.
 collect() {
 	cp schema/openapi/{agent,operator}.yaml "$work"
 	go run ./schema/generate -messages >"$work/messages.yaml"
@@ -43,7 +43,8 @@ check() {
 	((${#broken[@]} == 0)) || die "breaking changes in: ${broken[*]}; see docs/compatibility.md"
 }
 
-# update compresses the documents so that searches and bulk edits skip them.
+# update stores the current OpenAPI documents as the baseline. They are compressed so
+# that searches and bulk edits skip them.
 update() {
 	local name
 	go run ./schema/generate

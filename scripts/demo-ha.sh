@@ -1,6 +1,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # variables are shared with demo.sh
-# The parts of demo.sh that only DEMO_HA=1 needs: two servers on the PostgreSQL of
-# postgres.sh, behind HAProxy as docs/high-availability.md configures it.
+# The parts of demo.sh that only DEMO_HA=1 needs: two servers that share the
+# PostgreSQL database started by postgres.sh, behind HAProxy with the configuration
+# from docs/high-availability.md.
 
 declare -A server_pid agent_addr operator_addr # by server name, or "haproxy"
 
@@ -32,7 +33,8 @@ start_named_server() {
 	wait_for 30 http_get "http://${operator_addr[$1]}/readyz" || die "server $1 did not become ready"
 }
 
-# documented_config NAME prints the guide's code block that is marked "config: NAME".
+# documented_config NAME prints the code block in docs/high-availability.md that is
+# marked "config: NAME".
 documented_config() {
 	sed -n "/^<!-- config: $1 -->\$/,/^\`\`\`\$/p" docs/high-availability.md | sed '1,2d;$d'
 }
@@ -52,7 +54,7 @@ start_haproxy() {
 	wait_for 30 http_get "$BECKON_URL/readyz" || die "HAProxy did not become ready"
 }
 
-# stop_servers kills the servers, because their data is about to be deleted.
+# stop_servers skips a graceful shutdown, because the data is about to be deleted.
 stop_servers() { kill -9 "${server_pid[@]}" && wait "${server_pid[@]}"; }
 
 leader() { bin/beckon server list -o json | jq -er '.items[] | select(.leader) | .name'; }

@@ -364,7 +364,7 @@ main() {
 		need_test_basics
 		if [[ ${2:-unit} != unit ]]; then
 			need_suite "$2"
-		else # the other packages use the software of many suites
+		else # the Go packages outside the e2e suites need software from many of those suites
 			local suite
 			for suite in "$root"/e2e/*; do need_suite "${suite##*/}"; done
 			need_qemu

@@ -21,7 +21,8 @@ scripts/setup.sh "$@"
 if [[ $level == test && -z ${TMPDIR:-} ]]; then exec scripts/tmpfs.sh scripts/test.sh "$@"; fi
 [[ -n ${BECKON_TEST_POSTGRES:-} ]] || exec scripts/postgres.sh run scripts/test.sh "$@"
 
-# The faults tag compiles in the crash points. Omitting DWARF speeds up linking.
+# The faults tag compiles in the points at which tests can inject a crash. Omitting
+# DWARF speeds up linking.
 export GOFLAGS="${GOFLAGS:-} -tags=faults -ldflags=-w"
 # SQLite is translated C that manages its own memory. Instrumenting it would
 # triple the run time without finding anything.
@@ -49,7 +50,8 @@ run_tests() {
 }
 
 # repeat_on_two_servers MODE SUITE:TESTS... runs tests of other suites against two
-# servers behind HAProxy. TESTS is a pattern for go test -run.
+# servers behind HAProxy. MODE is how HAProxy handles TLS: termination or
+# passthrough. TESTS is a pattern for go test -run.
 repeat_on_two_servers() {
 	local mode=$1 selection
 	shift
@@ -59,8 +61,9 @@ repeat_on_two_servers() {
 	done
 }
 
-# run_core_tests_on_two_servers omits the tests that depend on a single server's
-# files or process. Those that need mutual TLS run only with passthrough.
+# run_core_tests_on_two_servers repeats selected end-to-end tests on two servers. It
+# omits the tests that depend on a single server's files or process. Tests that need
+# mutual TLS run only with TLS passthrough.
 run_core_tests_on_two_servers() {
 	repeat_on_two_servers termination \
 		'app:SecretsArePinned|WritableMount' \
@@ -125,7 +128,8 @@ test)
 	list=$(list_packages)
 	mapfile -t packages <<<"$list"
 	run_tests "unit and integration tests" -p 4 "${packages[@]}"
-	# The most concurrent code. make test-full checks everything for races.
+	# Check only the packages with the most concurrency for races. make test-full
+	# checks all packages.
 	run_tests "race detector tests" "${race[@]}" -short \
 		./server/internal/{command,event,heartbeat,logs,nudge,store} \
 		./agent/internal/{dispatch,journal,logs,loop,serverclient}

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs a command with TMPDIR on a new in-memory file system, where fsync is free.
-# It uses /tmp instead without root, or with less than 8 GiB of available memory.
+# It falls back to /tmp if it is not run as root, or if less than 8 GiB of memory is
+# available.
 #
 #   scripts/tmpfs.sh CMD...
 set -euo pipefail

@@ -47,7 +47,7 @@ func (r release) writeBinary(name, pkg, platform string) error {
 		}
 		return os.WriteFile(path, data, 0o755)
 	}
-	// This is version.LinkerFlag, which belongs to the main module.
+	// This duplicates version.LinkerFlag, which is in the main Go module.
 	stamp := "-X " + module + "/internal/version.stamp=beckon-version:" + r.version + ":"
 	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w "+stamp, "-o", path, pkg)
 	goos, goarch, _ := strings.Cut(platform, "/")
@@ -56,8 +56,9 @@ func (r release) writeBinary(name, pkg, platform string) error {
 	return cmd.Run()
 }
 
-// installedBinaries maps paths in a package or image to the built binaries. The
-// server comes with the agents of all architectures, which it serves to nodes.
+// installedBinaries returns a map from each install path in a package or image to the
+// path of the built binary. The server's package and image also include the agent
+// binaries for all architectures, which the server offers to nodes.
 func (r release) installedBinaries(name, arch string) map[string]string {
 	paths := map[string]string{"/usr/bin/" + name: r.binary(name, "linux/"+arch)}
 	if name == server {

@@ -15,7 +15,8 @@ var (
 // releaseVersion validates version, or derives it from git if it is empty.
 func releaseVersion(version string) (_ string, err error) {
 	if version == "" {
-		// The default length of a hash depends on the size of the clone.
+		// Set --abbrev, because the default length of a commit hash depends on the size
+		// of the clone.
 		version, err = git("describe", "--tags", "--match=v[0-9]*", "--always", "--dirty", "--abbrev=12")
 		if err != nil {
 			return "", fmt.Errorf("%w; outside a git checkout, set VERSION", err)
@@ -47,5 +48,5 @@ func debianVersion(version string) string {
 	return strings.ReplaceAll(result+metadata, "-", ".")
 }
 
-// imageTag replaces the plus sign, which tags cannot contain.
+// imageTag converts a version to a container image tag, which cannot contain a plus sign.
 func imageTag(version string) string { return strings.ReplaceAll(version, "+", "_") }

@@ -3,8 +3,8 @@
 // it rejects unknown fields, duplicate fields and values of the wrong type. It
 // prints the kind of each valid object.
 //
-// It is in Helm's module, which already depends on those types, so that the main
-// module does not have to compile them.
+// The command is in the scripts/helm Go module, which already depends on those types
+// through Helm, so that the main module does not have to compile them.
 package main
 
 import (
