@@ -18,8 +18,8 @@ var GetConfig = Endpoint[DocumentRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/config", AllowUnapproved: true, Callers: AnyNode,
 }
 
-// DocumentRequest requests a signed config, secrets, SSH access or routes
-// document.
+// DocumentRequest requests a signed document, such as the node's configuration,
+// secrets or routes.
 type DocumentRequest struct {
 	// Sequence number (seq) of the last document of this type that the agent accepted.
 	// The response has a higher seq even if the server's clock has moved backward.

@@ -24,8 +24,8 @@ var GetFleet = Endpoint[FleetRequest, Fleet]{
 // FleetRequest is empty.
 type FleetRequest struct{}
 
-// ListDifferences lists where the nodes differ from the server's desired state,
-// and the action that the server will take for each difference.
+// ListDifferences lists the actions that the server plans for the nodes that differ
+// from their desired state, as shown by "beckon fleet diff".
 var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 	Method: http.MethodGet, Path: "/api/v1/fleet/differences", Scope: ScopeRead,
 }
@@ -33,7 +33,10 @@ var ListDifferences = Endpoint[ListDifferencesRequest, Page[Difference]]{
 // ListDifferencesRequest holds the parameters of [ListDifferences].
 type ListDifferencesRequest struct{ PageRequest }
 
-// Difference is something on a node that is not in its desired state, usually an app.
+// Difference is the planned action for something on a node, usually an app, that is
+// not in its desired state. It is a row of "beckon fleet diff", not a diff between
+// two revisions.
+//
 // If the app field is empty, the difference concerns a database, the agent's version,
 // the mesh, the resources collected from a Kubernetes cluster or, if none of these,
 // the node's ingress settings.

@@ -18,8 +18,8 @@ type Health struct {
 	Ingress *IngressHealth `json:"ingress,omitempty"`
 	// State of the WireGuard mesh. Omitted unless the mesh is enabled.
 	Mesh *MeshHealth `json:"mesh,omitempty"`
-	// Why the node cannot isolate networks from each other, and therefore does
-	// not offer managed databases. Truncated to 4 KiB.
+	// Why the node does not offer managed databases, for example because they are
+	// disabled or its network isolation check failed. Truncated to 4 KiB.
 	IsolationError string `json:"isolation_error,omitempty"`
 
 	dropped []string // names of the invalid fields that were dropped during decoding

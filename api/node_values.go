@@ -2,11 +2,11 @@ package api
 
 import "strings"
 
-// NodeValues returns the values that the services' NodeEnv settings need from a
-// node, or nil if there are none. The keys are "id", "name" or "labels.KEY", as in
-// NodeEnv. It also works on a redacted spec. It returns an [Invalid] error if the
-// node lacks a required label.
-func (s AppSpec) NodeValues(id, name string, labels Labels) (map[string]string, error) {
+// ResolveNodeEnv returns the values that the services' NodeEnv settings
+// (x-beckon.node_env) need from a node, or nil if there are none. The keys are
+// "id", "name" or "labels.KEY", as in NodeEnv. It also works on a redacted spec. It
+// returns an [Invalid] error if the node lacks a required label.
+func (s AppSpec) ResolveNodeEnv(id, name string, labels Labels) (map[string]string, error) {
 	if !s.usesNodeValues() {
 		return nil, nil
 	}

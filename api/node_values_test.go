@@ -10,14 +10,15 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-func TestNodeValues(t *testing.T) {
+func TestResolveNodeEnv(t *testing.T) {
 	spec := api.AppSpec{Services: map[string]api.Service{"web": {
 		Image: "web", Env: map[string]string{"SITE": "dev", "A": "1"},
 		NodeEnv: map[string]string{"SITE": "labels.site", "EMPTY": "labels.name", "NODE": "name", "ID": "id"},
 	}}}
-	values, err := spec.Redact().NodeValues("node_1", "web-1", api.Labels{"site": "oslo", "name": "", "unused": "x"})
+	values, err := spec.Redact().ResolveNodeEnv("node_1", "web-1",
+		api.Labels{"site": "oslo", "name": "", "unused": "x"})
 	if err != nil || len(values) != 4 {
-		t.Fatalf("NodeValues() = %v, %v; want 4 values", values, err)
+		t.Fatalf("ResolveNodeEnv() = %v, %v; want 4 values", values, err)
 	}
 	p := api.DeployPayload{Spec: spec, NodeValues: values}
 	opened, err := p.OpenSpec(api.CommandSecrets{})

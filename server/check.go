@@ -130,15 +130,15 @@ func checkSecrets(ctx context.Context, cfg Config, st *store.Store) CheckResult 
 // checkStorage checks that the file storage belongs to this database, and then
 // verifies its content.
 func checkStorage(ctx context.Context, cfg Config, st *store.Store) []CheckResult {
-	bulk, err := cfg.openStorage()
+	fileStorage, err := cfg.openStorage()
 	if err == nil {
-		err = bulk.Verify(ctx, st)
+		err = fileStorage.Verify(ctx, st)
 	}
 	if err != nil {
 		return []CheckResult{failed("storage", err)}
 	}
-	return slices.Concat([]CheckResult{checkFiles(ctx, bulk.Blobs, st)},
-		checkReleases(ctx, bulk.Blobs, st), checkBackupStorage(ctx, bulk.Backups, st))
+	return slices.Concat([]CheckResult{checkFiles(ctx, fileStorage.Blobs, st)},
+		checkReleases(ctx, fileStorage.Blobs, st), checkBackupStorage(ctx, fileStorage.Backups, st))
 }
 
 // checkFiles verifies the checksums of uploaded archives.

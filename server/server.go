@@ -93,7 +93,7 @@ func recoverDataDir(ctx context.Context, cfg Config) error {
 }
 
 func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate) (*Server, error) {
-	bulk, err := cfg.openStorage()
+	fileStorage, err := cfg.openStorage()
 	if err != nil {
 		return nil, err
 	}
@@ -103,14 +103,14 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 	}
 	// Check that the storage belongs to this database before openKeys, so that a
 	// misconfigured server does not create keys in an empty database.
-	if err := bulk.VerifyBeforeStart(ctx, st); err != nil {
+	if err := fileStorage.VerifyBeforeStart(ctx, st); err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
 	v, authority, err := openKeys(ctx, cfg, st)
 	if err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
-	if err := bulk.Start(ctx, st); err != nil {
+	if err := fileStorage.Start(ctx, st); err != nil {
 		return nil, errors.Join(err, st.Close())
 	}
 	s := &Server{cfg: cfg, store: st, authority: authority, certificate: certificate, stopping: make(chan struct{})}
@@ -119,12 +119,12 @@ func open(ctx context.Context, cfg Config, certificate *pki.ExternalCertificate)
 		Store:               st,
 		Authority:           authority,
 		Vault:               v,
-		Blobs:               bulk.Blobs,
-		BackupStorage:       bulk.Backups,
-		ServerBackup:        backupSource(cfg, st, bulk),
+		Blobs:               fileStorage.Blobs,
+		BackupStorage:       fileStorage.Backups,
+		ServerBackup:        backupSource(cfg, st, fileStorage),
 		CheckoutDir:         filepath.Join(cfg.DataDir, "checkouts"),
-		TransferStorage:     bulk.Transfers,
-		RegistryStorage:     bulk.Registry,
+		TransferStorage:     fileStorage.Transfers,
+		RegistryStorage:     fileStorage.Registry,
 		MaxTransferSize:     cfg.MaxTransferSize,
 		Clock:               cfg.Clock,
 		Log:                 cfg.Log,

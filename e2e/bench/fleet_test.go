@@ -52,7 +52,9 @@ func BenchmarkGatedRollout(b *testing.B) {
 			// In the smaller fleet, send the writes that measure latency less often,
 			// because they would inflate the CPU time per node.
 			m.writeInterval = 100 * time.Millisecond * time.Duration(slices.Max(config.fleetSizes)/len(m.agents))
-			m.measureOperation("Gated rollout", 1.3, time.Now(), func() { m.deploy(api.RolloutPolicy{}.WithDefaults()) })
+			m.measureOperation("Gated rollout", 1.3, time.Now(), func() {
+				m.deploy(api.RolloutPolicy{}.WithDefaults())
+			})
 		})
 	})
 }

@@ -46,7 +46,7 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	}
 	owner, intruder := nodeClient(t, one), nodeClient(t, two)
 	if err := read(owner); err != nil {
-		t.Fatalf("the app's own node cannot read its image: %v", err)
+		t.Fatalf("the node that runs the app cannot read its image: %v", err)
 	}
 	write := func(c *client.Client, task string) error {
 		blob := api.BuildBlobRequest{Task: task, Digest: digest}
@@ -77,7 +77,8 @@ func TestNodeCannotUseImagesOfOtherApps(t *testing.T) {
 	}
 	for _, tc := range []struct{ image, wantBuild, wantRun string }{
 		{inspect("{{.Config.Image}}"), "not allowed", "reserved"},
-		{inspect("{{.Image}}"), "not allowed", "cannot reach the registry"}, // the image ID is treated as a name to pull
+		// The image ID is treated as a name to pull.
+		{inspect("{{.Image}}"), "not allowed", "cannot reach the registry"},
 		{task.Image, "limited to these apps", "limited to these apps"},
 	} {
 		one.Write("blog/Dockerfile", fmt.Sprintf("FROM %s\nRUN cat /www/index.html\n", tc.image))

@@ -78,7 +78,7 @@ func TestInterruptedPushResumes(t *testing.T) {
 	site.Beckon("deploy", "--node", "site")
 	site.WaitForResponse(8080, "v1")
 	if task := listBuilds(site.Testbed, "shop")[0].Tasks[0]; task.Node != "site" || chunks.Load() < 6 {
-		t.Errorf("task = %+v after %d chunks, want a build on the app's own node in at least 6", task, chunks.Load())
+		t.Errorf("task = %+v after %d chunks, want a build on the app's node in at least 6", task, chunks.Load())
 	}
 }
 

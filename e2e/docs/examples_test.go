@@ -68,8 +68,8 @@ func TestCurlExamples(t *testing.T) {
 
 var filePattern = regexp.MustCompile("(?m)^<!-- test: file (\\S+) -->\n```\\w+\n((?s:.*?))^```\n")
 
-// writeExampleFiles writes each block of text that is marked "test: file NAME" to a
-// new directory, and returns the directory.
+// writeExampleFiles writes each code block in text that is marked "test: file NAME"
+// to a file in a new directory, and returns the directory.
 func writeExampleFiles(t *testing.T, text string) string {
 	t.Helper()
 	dir, files := t.TempDir(), fstest.MapFS{}

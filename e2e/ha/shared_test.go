@@ -69,8 +69,8 @@ func conditions(n api.Node) (text string) {
 	return text
 }
 
-// startInterceptingProxy starts a TLS-intercepting proxy and configures the servers, which must not be
-// running yet, to send agents to it.
+// startInterceptingProxy starts a TLS-intercepting proxy and configures the servers,
+// which must not be running yet, to send agents to it.
 func (f *fixture) startInterceptingProxy() *mitmproxy.Proxy {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	f.must(err)

@@ -73,7 +73,8 @@ func (p packageTest) wantExactOutput(script, want string) {
 // wantState checks a unit's state, such as "enabled active".
 func (p packageTest) wantState(unit, want string) {
 	p.t.Helper()
-	p.wantExactOutput("echo $(systemctl show -P UnitFileState "+unit+") $(systemctl show -P ActiveState "+unit+")", want)
+	p.wantExactOutput("echo $(systemctl show -P UnitFileState "+unit+") $(systemctl show -P ActiveState "+unit+")",
+		want)
 }
 
 func (p packageTest) waitForNode() {

@@ -131,7 +131,8 @@ func (f *fleet) addNode(name string) *node {
 // or directly if proxy is empty, with an error that matches pattern.
 func (n *node) wantNoConnection(proxy, pattern string) {
 	n.f.t.Helper()
-	n.f.mustMatch(pattern, n.Run(fmt.Sprintf("! curl -ksS --proxy '%s' https://%s", proxy, n.f.operator.Server.AgentAddr)))
+	n.f.mustMatch(pattern, n.Run(fmt.Sprintf("! curl -ksS --proxy '%s' https://%s", proxy,
+		n.f.operator.Server.AgentAddr)))
 }
 
 // waitUntilReady waits until the node is online with an agent version and offers

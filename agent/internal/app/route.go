@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// Default drain timeouts. The first applies to an instance that the current
-	// revision no longer includes. The second applies otherwise, as in a stop-first
-	// update. It is shorter because no replacement is serving yet, so new requests
-	// wait during the drain.
+	// Default drain timeouts. The first applies to an old instance after a successful
+	// deploy has replaced it. The second applies otherwise, as in a stop-first update
+	// or a rollback. It is shorter because no replacement may be serving yet, in which
+	// case new requests wait during the drain.
 	replacedDrainTimeout = 30 * time.Second
 	inPlaceDrainTimeout  = 5 * time.Second
 	// routableTimeout is how long a ready revision waits for its routed ports to open

@@ -17,7 +17,7 @@ type usageSample struct {
 }
 
 // Usage returns the resource usage of the running instances, highest memory use
-// first. It returns nil until every runtime's instances have been listed once.
+// first. It returns nil until the first scan of every runtime has finished.
 // omitted counts the instances that could not be measured or exceed
 // [api.MaxInstances].
 //

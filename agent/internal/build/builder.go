@@ -92,9 +92,10 @@ type Builder struct {
 	active sync.RWMutex
 
 	mu sync.Mutex
-	// unclaimedSince is the start time of the oldest build whose BuildKit cache entries
-	// trimCache has not yet recorded as belonging to this agent. It is zero if there is none.
-	unclaimedSince time.Time
+	// ownershipPendingSince is the start time of the oldest build whose BuildKit
+	// cache entries trimCache has not yet recorded as owned by this agent. It is zero
+	// if there is none.
+	ownershipPendingSince time.Time
 }
 
 // New returns a Builder. [Builder.Run] must run for as long as it is used.

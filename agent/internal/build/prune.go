@@ -86,8 +86,8 @@ func (b *Builder) trimCache(ctx context.Context, limit int64) error {
 		return nil
 	}
 	b.mu.Lock()
-	since := b.unclaimedSince
-	b.unclaimedSince = time.Time{}
+	since := b.ownershipPendingSince
+	b.ownershipPendingSince = time.Time{}
 	b.mu.Unlock()
 	err := b.cache.Trim(ctx, cmp.Or(since, time.Now()), limit)
 	if err != nil && !since.IsZero() {
@@ -101,7 +101,7 @@ func (b *Builder) trimCache(ctx context.Context, limit int64) error {
 func (b *Builder) recordCacheUse(start time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.unclaimedSince.IsZero() || start.Before(b.unclaimedSince) {
-		b.unclaimedSince = start
+	if b.ownershipPendingSince.IsZero() || start.Before(b.ownershipPendingSince) {
+		b.ownershipPendingSince = start
 	}
 }

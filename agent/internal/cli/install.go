@@ -51,7 +51,7 @@ flag, run the command again with that flag set to false, as in --no-databases=fa
 			&urfave.BoolFlag{Name: "allow-downgrade", Usage: "Replace the installed binary even if it is newer"},
 			&urfave.DurationFlag{
 				Name: "timeout", Value: 2 * time.Minute,
-				Usage: "Maximum `DURATION` to wait for each of two steps: joining, and the service " +
+				Usage: "Wait up to `DURATION` for each of two steps: joining, and the service " +
 					"reaching the server",
 			},
 		}, netflags.Proxy()),

@@ -24,7 +24,7 @@ const (
 // clients receive, and reads issuance errors from Caddy's log.
 type certMonitor struct {
 	log       *caddy.Log[caddy.TLSEntry]
-	stale     atomic.Bool // makes the next check fetch all certificates again; set after Caddy reloads
+	stale     atomic.Bool // makes the next check fetch all certificates; set after a reload or renewal
 	checkedAt time.Time
 	presented map[string]*x509.Certificate // certificate that Caddy serves, by host
 	errors    map[string]string            // last issuance error, by host

@@ -239,7 +239,7 @@ func (m *Manager) Drain(ctx context.Context, app, instanceID string, timeout tim
 	fault.CrashPoint("traffic switched")
 	defer fault.CrashPoint("instance drained")
 
-	// Caddy counts a request only shortly after it has read the upstream address, so a
+	// Caddy reads the upstream address shortly before it counts the request, so a
 	// single count of zero is not conclusive. A reload briefly interrupts the admin API,
 	// but if the API keeps failing, Caddy is down and has no requests.
 	for start, idle, failures := time.Now(), 0, 0; idle < 2 && failures < 10; {

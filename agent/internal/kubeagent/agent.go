@@ -1,7 +1,7 @@
 // Package kubeagent implements the agent for Kubernetes clusters. It shares the
-// join, client, heartbeat, nudge and configuration code of the agent for machines,
-// stores its identity in a Secret and runs the inventory instead of apps. See
-// PROTOCOL.md, "Kubernetes clusters" and ADR 51.
+// join, HTTP client, heartbeat, nudge and configuration code of the agent for
+// machines, stores its identity in a Secret and runs the inventory instead of apps.
+// See PROTOCOL.md, "Kubernetes clusters" and ADR 51.
 package kubeagent
 
 import (

@@ -81,8 +81,8 @@ func startChild(path string, args []string, launcherVersion string, output io.Wr
 }
 
 // reapUntil waits for the process pid. It also reaps the launcher's other children:
-// the supervisor processes of non-container apps, which it started while it was
-// running the installed version of the agent in its own process.
+// the supervisors (see package process) that it started while it was running the
+// installed version of the agent in its own process.
 func reapUntil(pid int) (status syscall.WaitStatus) {
 	for {
 		exited, err := syscall.Wait4(-1, &status, 0, nil)

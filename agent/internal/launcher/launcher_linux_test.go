@@ -226,7 +226,8 @@ func TestVersionThatSignalsLivenessKeepsRunning(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	m := newMachine(t, t.TempDir())
 	m.cfg.HangTimeout = time.Second
-	m.selectVersion(m.addVersion(`for i in $(seq 50); do kill -USR1 $BECKON_LAUNCHER_PID; sleep 0.05; done; exit 77`), false)
+	script := `for i in $(seq 50); do kill -USR1 $BECKON_LAUNCHER_PID; sleep 0.05; done; exit 77`
+	m.selectVersion(m.addVersion(script), false)
 	if exit, ok := errors.AsType[*ExitError](Run(t.Context(), m.cfg)); !ok || exit.Code != 77 {
 		t.Errorf("Run() = %v, want the child to reach its exit", exit)
 	}

@@ -223,8 +223,8 @@ func (m *merge) planPath(name string, policy api.ConflictPolicy, cleared map[str
 }
 
 // observe returns the node's version of a path as it will be after earlier steps
-// have deleted the paths in cleared. The result reached is the path at which the
-// lookup stopped. If a parent of name exists but is not a directory, it is that parent.
+// have deleted the paths in cleared. reached is name, unless a parent of name exists
+// but is not a directory, in which case it is that parent.
 func (m *merge) observe(name string, state pathState, cleared map[string]bool) (reached string, v version, err error) {
 	want, other := m.upload[name], version{Kind: kindOther}
 	reached, info, err := m.data.lookup(name)

@@ -187,7 +187,8 @@ func (f *fixture) superuserSQL(query string) string {
 
 func (f *fixture) wantNoLeftovers() {
 	f.t.Helper()
-	if got := f.superuserSQL("SELECT string_agg(datname, ' ') FROM pg_database WHERE datname LIKE 'beckon%'"); got != "" {
+	got := f.superuserSQL("SELECT string_agg(datname, ' ') FROM pg_database WHERE datname LIKE 'beckon%'")
+	if got != "" {
 		f.t.Errorf("databases %s were left behind", got)
 	}
 	const script = `grep -ls 'PGAPPNAME=beckon' /proc/[0-9]*/environ; true`
@@ -198,7 +199,8 @@ func (f *fixture) wantNoLeftovers() {
 
 func (f *fixture) backup() api.BackupSource {
 	f.t.Helper()
-	res, err := f.Backup(f.newCommandContext(), api.DBBackupPayload{DatabaseID: f.payload.DatabaseID, BackupID: newID("bk")})
+	res, err := f.Backup(f.newCommandContext(),
+		api.DBBackupPayload{DatabaseID: f.payload.DatabaseID, BackupID: newID("bk")})
 	f.must(err)
 	return sourceOf(res.Backup)
 }
@@ -419,7 +421,8 @@ func (f *fixture) testLostData() {
 	}
 	_, err := f.tryProvision(f.payload)
 	f.wantError(err, missing)
-	_, err = f.Remove(f.newCommandContext(), api.DBRemovePayload{DatabaseID: f.payload.DatabaseID, FinalBackupID: "bk_1"})
+	_, err = f.Remove(f.newCommandContext(),
+		api.DBRemovePayload{DatabaseID: f.payload.DatabaseID, FinalBackupID: "bk_1"})
 	f.wantError(err, missing)
 
 	f.must(f.records.delete(f.payload.DatabaseID))

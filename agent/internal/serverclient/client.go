@@ -119,7 +119,9 @@ func (c *Client) Reconnect() {
 
 // signedModeTransport wraps rt for use through a TLS-intercepting proxy. Without a
 // certificate it encrypts the join request; with one it signs every request.
-func (c *Client) signedModeTransport(rt http.RoundTripper, certificate *tls.Certificate, pins []seal.Pin) http.RoundTripper {
+func (c *Client) signedModeTransport(
+	rt http.RoundTripper, certificate *tls.Certificate, pins []seal.Pin,
+) http.RoundTripper {
 	if certificate == nil {
 		return sealingTransport{rt, c, pins[0]}
 	}

@@ -86,9 +86,9 @@ func (f Files) exists(path string) bool {
 	return err == nil
 }
 
-// PlanInstall returns the changes that install the unit and a copy of the binary
-// executable, and that set variables in the environment file. There are none if
-// everything is in place.
+// PlanInstall returns the changes that install the unit and a copy of the binary at
+// the path executable, and that set variables in the environment file. There are none
+// if everything is in place.
 //
 // If a distribution package is installed, its binary and unit are used instead, and
 // the local copies that would override them are removed. The local binary is replaced

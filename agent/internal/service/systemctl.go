@@ -45,7 +45,7 @@ func Stop(ctx context.Context) error {
 func Disable(ctx context.Context) error {
 	_, err := systemctl(ctx, "disable", "--now", Name)
 	// Clear the failed state, or systemd would keep listing the unit. Ignore the
-	// error that reset-failed returns if the unit has not failed.
+	// error that reset-failed returns if systemd has already unloaded the unit.
 	_, _ = systemctl(ctx, "reset-failed", Name)
 	return err
 }

@@ -11,7 +11,7 @@ import (
 // Secrets holds all secret sets assigned to the node.
 type Secrets struct {
 	NodeID string          `json:"node_id"`
-	Seq    int64           `json:"seq"` // an update from the server with a lower Seq is rejected
+	Seq    int64           `json:"seq"` // an update from the server must have a higher Seq
 	Cursor int64           `json:"cursor"`
 	Sets   []api.SecretSet `json:"sets"`
 }

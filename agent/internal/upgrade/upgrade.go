@@ -1,6 +1,6 @@
 // Package upgrade moves the agent to the version that the server requests. It
 // downloads and checks the binary, records it as the version to run and stops the
-// agent, so that the launcher (the agent's parent process) starts the new version.
+// agent, so that the launcher (the installed binary) starts the new version.
 // That version runs on trial: it must stay connected to the server for a trial period,
 // or the launcher rolls it back. See PROTOCOL.md, "Agent upgrades".
 package upgrade

@@ -109,7 +109,8 @@ func restorePayload(key string, b *api.LocalBackup, safetyID string) api.VolumeR
 }
 
 func (f *fixture) restore(commandID, key string, b *api.LocalBackup, safetyID string) (api.BackupResult, error) {
-	return f.Restore(dispatch.WithCommandID(f.t.Context(), commandID), restorePayload(key, b, safetyID), api.CommandSecrets{})
+	return f.Restore(dispatch.WithCommandID(f.t.Context(), commandID), restorePayload(key, b, safetyID),
+		api.CommandSecrets{})
 }
 
 func TestBackupSuspendsAndAlwaysResumes(t *testing.T) {

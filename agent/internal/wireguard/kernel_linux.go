@@ -44,8 +44,8 @@ func (k kernelDriver) status() (Status, error) {
 }
 
 // onlyAddress returns a peer's address if its allowed IPs are exactly one address.
-// allowed is one entry of the allowed IPs, and count is the number of entries.
 // Otherwise it returns the zero value, so that the next update replaces the list.
+// allowed is one entry of the allowed IPs, and count is the number of entries.
 func onlyAddress(allowed netip.Prefix, count int) netip.Addr {
 	if count != 1 || !allowed.IsSingleIP() {
 		return netip.Addr{}

@@ -52,7 +52,9 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	header := r.Header.Clone()
 	header.Del("If-None-Match")
 	c := client.New("https://"+r.URL.Host, t.next, header)
-	queue.Commands = slices.DeleteFunc(queue.Commands, func(raw json.RawMessage) bool { return t.interceptBuildCommand(c, raw) })
+	queue.Commands = slices.DeleteFunc(queue.Commands, func(raw json.RawMessage) bool {
+		return t.interceptBuildCommand(c, raw)
+	})
 	body, err := json.Marshal(queue)
 	if err != nil {
 		return nil, err
@@ -61,7 +63,8 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// interceptBuildCommand reports whether raw is a build command, and records it if it is new.
+// interceptBuildCommand reports whether raw is a build command, and records it if it
+// is new.
 func (b *Builder) interceptBuildCommand(c *client.Client, raw json.RawMessage) bool {
 	var item api.CommandItem
 	var command api.Command

@@ -92,7 +92,8 @@ func StartLoad(
 		if i%21 == 0 {
 			delay = 1500 * time.Millisecond
 		}
-		version, err := sendEchoRequest(client.transport, method, fmt.Sprintf("%s/?delay=%s", client.url, delay), fmt.Sprint(i))
+		version, err := sendEchoRequest(client.transport, method,
+			fmt.Sprintf("%s/?delay=%s", client.url, delay), fmt.Sprint(i))
 		excess := time.Since(start) - delay
 		mu.Lock()
 		defer mu.Unlock()

@@ -139,7 +139,8 @@ func TestGrantLifecycle(t *testing.T) {
 		if err != nil || len(revoked.Revoked) != 1 || revoked.Revoked[0].State != api.GrantRevoked {
 			t.Errorf("Revoke() = %+v, %v; want one revoked grant", revoked, err)
 		}
-		if got := grantedUsers(t, db); len(got) > 0 || accessCursor(t, db) == dbCursor || accessCursor(t, web) != webCursor {
+		got := grantedUsers(t, db)
+		if len(got) > 0 || accessCursor(t, db) == dbCursor || accessCursor(t, web) != webCursor {
 			t.Errorf("users on db after Revoke = %v, want none and only db's cursor changed", got)
 		}
 		_, err = f.Access.Revoke(t.Context(), api.RevokeGrantRequest{Grant: byName.ID})
@@ -296,7 +297,8 @@ func TestTooManyGrants(t *testing.T) {
 func TestRecordUses(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		web, db := f.Join(t, "web"), f.Join(t, "db")
-		g := createGrant(t, f, api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
+		g := createGrant(t, f,
+			api.CreateGrantRequest{User: "deploy", NodeSelector: api.NodeSelector{Nodes: []string{"web"}}})
 		report := func(a *servertest.Agent, uses ...api.AccessLogEntry) {
 			t.Helper()
 			req := api.AccessLogRequest{Uses: uses}

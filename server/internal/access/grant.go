@@ -88,7 +88,7 @@ func parseKey(text string) (ssh.PublicKey, string, error) {
 	return key, api.Truncate(comment, 255), nil
 }
 
-// checkSize rejects a grant that would make a node's SSH access list too large.
+// checkSize rejects a grant that would make a node's access document too large.
 // It skips the per-node check in the common case that all grants together fit.
 func checkSize(tx *store.Tx, added api.Grant) error {
 	grants, err := queryGrants(tx, `WHERE g.expires_at > $1`, tx.Now.UnixMilli())

@@ -47,7 +47,8 @@ func (appUnhealthy) scan(tx *store.Tx, _ api.AlertRule) (map[target]finding, err
 }
 
 // failureDetail names the first of the deployment's services that has an instance with
-// a problem. It returns "" if there is none, or "state unknown".
+// a problem. It returns "" if there is none, and "state unknown" if the deployment's
+// state is unknown.
 func failureDetail(d deployment.Row) string {
 	if d.State == api.DeploymentUnknown {
 		return "state unknown"

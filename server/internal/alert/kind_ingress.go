@@ -26,7 +26,7 @@ func scanProxies(tx *store.Tx, detail, condition string, args ...any) (map[targe
 }
 
 // checkProxy is like checkNode, but the finding is healthy only if the node's current
-// report says that its reverse proxy is ready. It is obsolete if ingress is disabled.
+// report shows that its reverse proxy is ready. It is obsolete if ingress is disabled.
 func checkProxy(tx *store.Tx, id string) (finding, error) {
 	f, err := checkNode(tx, id)
 	if err != nil || f.status == obsolete {

@@ -95,9 +95,10 @@ func TestHostAccessOutlivesApp(t *testing.T) {
 		deployer, found := f.as(api.ScopeDeploy), f.deployWithRecoveryData(privileged())
 		f.finish(f.remove(false), succeeded)
 		wantDenied(t, map[string]error{
-			"volume":     try(f.Apps.DeleteVolume(deployer.ctx, api.DeleteVolumeRequest{ID: f.reportVolume()})).err,
-			"volumes":    deployer.remove(true).err,
-			"raw":        deployer.sendRawCommand("remove_volume", api.RemoveVolumePayload{App: "web", Key: "data"}).err,
+			"volume":  try(f.Apps.DeleteVolume(deployer.ctx, api.DeleteVolumeRequest{ID: f.reportVolume()})).err,
+			"volumes": deployer.remove(true).err,
+			"raw": deployer.sendRawCommand("remove_volume",
+				api.RemoveVolumePayload{App: "web", Key: "data"}).err,
 			"reuse name": deployer.deploy(appWithImage("x")).err,
 		})
 		f.finish(f.remove(true), succeeded)
@@ -147,7 +148,8 @@ func TestRawCommands(t *testing.T) {
 		spec := appWithService(api.Service{Image: "x", Secrets: []string{"db"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		f.as(api.ScopeDeploy).sendRawCommand("deploy", raw).wantError(t, api.InsufficientScope, "")
-		equal(t, "secret", f.agent.AckSecrets(t, f.sendRawCommand("deploy", raw).must(t).ID).Sets[0].Values["PW"], "one")
+		equal(t, "secret",
+			f.agent.AckSecrets(t, f.sendRawCommand("deploy", raw).must(t).ID).Sets[0].Values["PW"], "one")
 		try(f.Secrets.Set(f.ctx, api.SetSecretRequest{Secret: "db", AllowedApps: &[]string{"web"}})).must(t)
 		f.sendRawCommand("deploy", raw).wantError(t, api.SecretNotAllowed, "")
 	})

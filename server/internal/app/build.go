@@ -123,8 +123,9 @@ func buildResponse(b api.Build, opts api.WriteOptions) api.DeployAppResponse {
 	}
 }
 
-// draftBuild authorizes a request and returns a draft of the revision to create. For
-// a deploy from git, the draft has no spec, because the repository is fetched later.
+// draftBuild authorizes a request and returns a draft of the revision to create. If
+// the Compose file is in a git repository, the draft has no spec, because the
+// repository is fetched later.
 func (s *Service) draftBuild(tx *store.Tx, req BuildRequest) (d draft, err error) {
 	def := req.Definition
 	if def.Git == nil {
@@ -181,9 +182,9 @@ type BuildTargets struct {
 	Spec api.AppSpec // complete and authorized
 	// Platforms lists the platforms of each service that is built or mirrored.
 	Platforms map[string][]string
-	// OwnNode is the ID of the node that the placement names, if any. That node may
+	// PlacementNode is the ID of the node that the placement names, if any. That node may
 	// build the app without being enabled as a builder.
-	OwnNode string
+	PlacementNode string
 }
 
 // PlanBuild checks in a dry run that a request could be deployed once its images
@@ -206,7 +207,7 @@ func (s *Service) PlanBuild(ctx context.Context, req BuildRequest) (BuildTargets
 func (rel release) buildTargets() BuildTargets {
 	t := BuildTargets{Spec: rel.draft.Spec, Platforms: map[string][]string{}}
 	if rel.draft.app.Placement.Node != "" && len(rel.selection.Nodes) == 1 {
-		t.OwnNode = rel.selection.Nodes[0].ID
+		t.PlacementNode = rel.selection.Nodes[0].ID
 	}
 	nodePlatforms := rel.selection.Platforms()
 	for name, service := range t.Spec.Services {
@@ -243,7 +244,7 @@ func (t BuildTargets) Tasks() (tasks []build.Task, err error) {
 		default:
 			for _, platform := range platforms {
 				tasks = append(tasks, build.Task{
-					Service: name, Platform: platform, Timeout: service.Build.Timeout(), OwnNode: t.OwnNode,
+					Service: name, Platform: platform, Timeout: service.Build.Timeout(), PlacementNode: t.PlacementNode,
 					Input: api.BuildInput{Settings: service.Build.BuildSettings},
 				})
 			}
@@ -295,7 +296,7 @@ func (s *Service) CompleteBuild(
 		}
 		tx.AddAuditNote("build " + b.ID)
 		d.buildID, d.commits, d.completesBuild = b.ID, b.Commits, true
-		d.builtOn, err = build.OwnNode(tx, b.ID)
+		d.builtOn, err = build.NonBuilderNode(tx, b.ID)
 		return d, err
 	})
 	return err

@@ -66,8 +66,8 @@ func (s *Service) getDeployment(tx *store.Tx, id string) (api.Deployment, error)
 }
 
 // describeDeployment returns the API representation of a deployment. If the deployment
-// is unfinished, and its node is offline or has not started it, the message explains
-// that it is waiting for the node.
+// is unfinished, the message explains that it is waiting for the node, unless the node
+// is online and the deployment is starting or already has a message.
 func (s *Service) describeDeployment(tx *store.Tx, row deployment.Row) (api.Deployment, error) {
 	d := row.Deployment
 	if d.State.Settled() || (d.Message != "" || d.State == api.DeploymentStarting) && !row.NodeOffline {

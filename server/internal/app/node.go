@@ -11,8 +11,8 @@ import (
 )
 
 // ActiveDeployments returns the sorted IDs of the deployments that may have
-// instances on a node, including orphans (instances that the node reports but that
-// have no deployment record).
+// instances on a node, including orphans (deployments that the node reports but the
+// server has no record of).
 func ActiveDeployments(tx *store.Tx, nodeID string) ([]string, error) {
 	return deploymentIDs(tx, nodeID, false)
 }

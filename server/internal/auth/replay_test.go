@@ -24,7 +24,8 @@ func TestReplayCacheRejectsReplays(t *testing.T) {
 	if !errors.Is(err, api.StaleSignature) {
 		t.Errorf("Add(signed before startup) = %v, want StaleSignature", err)
 	}
-	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second { // vary the time since the cache's last rotation
+	// Vary the time since the cache's last rotation.
+	for at := time.Duration(0); at < 2*time.Minute; at += 7 * time.Second {
 		for _, later := range []time.Duration{0, time.Second, api.SignatureTTL, 2 * api.SignatureTTL} {
 			cache, now := auth.NewReplayCache(st, start), start.Add(at)
 			r := seal.SignedRequest{Nonce: "a", Created: now.Add(api.SignatureTTL)} // maximum clock skew

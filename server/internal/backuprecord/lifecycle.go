@@ -165,9 +165,9 @@ func wasDeployedTo(tx *store.Tx, nodeID, app string) (ok bool, err error) {
 }
 
 // reportedDatabaseName returns the name of the database whose backup a node has reported.
-// If the database belongs to another node, it returns [api.NotOwner] if that node
-// is active. It returns "" if that node is inactive, or if the database is unknown
-// and another node has one of the same name. The backup must then be ignored.
+// It returns [api.NotOwner] if the database belongs to another active node. It returns
+// "" if the database belongs to another node that is inactive, or if it is unknown and
+// another node has one of the same name. The backup must then be ignored.
 func reportedDatabaseName(tx *store.Tx, nodeID string, claimed api.Subject) (name string, err error) {
 	var owner string
 	var ownerActive, nameTaken bool

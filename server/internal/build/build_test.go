@@ -31,11 +31,13 @@ func TestBuildForTwoPlatforms(t *testing.T) {
 		arm64.Platform = "linux/arm64"
 		id := f.startBuild("shop", amd64, arm64)
 		if n := f.Count(t, `FROM commands WHERE payload NOT LIKE '%hunter2%'`); n != 1 {
-			t.Fatalf("got %d commands without the build argument, want 1 because the builder runs one task at a time", n)
+			t.Fatalf("got %d commands without the build argument, "+
+				"want 1 because the builder runs one task at a time", n)
 		}
 
 		first := f.ackBuildCommand(f.builder)
-		f.wantBuild(id, api.BuildRunning, "service web (linux/arm64): waiting for a builder: node builder is at its limit")
+		f.wantBuild(id, api.BuildRunning,
+			"service web (linux/arm64): waiting for a builder: node builder is at its limit")
 		if in := must(first.OpenInput(first.secrets)); in.Settings.Args["TOKEN"] != "hunter2" || in.Salt == "" {
 			t.Errorf("OpenInput() = %+v, want the argument and a salt", in)
 		}
@@ -58,7 +60,8 @@ func TestBuildForTwoPlatforms(t *testing.T) {
 			}
 			return f.Builds.Succeed(tx, id, 4, "rol_1")
 		})
-		if b := f.wantBuild(id, api.BuildSucceeded, ""); b.Revision != 4 || b.Tasks[1].Strategy != api.StrategyDockerfile {
+		b := f.wantBuild(id, api.BuildSucceeded, "")
+		if b.Revision != 4 || b.Tasks[1].Strategy != api.StrategyDockerfile {
 			t.Errorf("build = %+v, want revision 4 and the reported strategy", b)
 		}
 		left := f.Count(t, `FROM vault WHERE id LIKE 'build/%'`) + f.Count(t, `FROM build_files`) + f.reconcile()
@@ -91,7 +94,7 @@ func TestBuilderSettings(t *testing.T) {
 	})
 }
 
-func TestOnlyTheRunningNodeHasAccess(t *testing.T) {
+func TestBuildDataIsDeniedToOtherNodesAndApps(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		task := f.task("source")
 		id := f.startBuild("shop", task)
@@ -138,7 +141,8 @@ func TestFailureCancelsTheOtherTasks(t *testing.T) {
 		web, worker, cron := f.task("a"), f.task("b"), f.task("c")
 		worker.Service, cron.Service = "worker", "cron"
 		id := f.startBuild("shop", web, worker, cron)
-		failing, running, unacked := f.ackBuildCommand(f.builder), f.ackBuildCommand(f.builder), f.nextCommand(f.builder)
+		failing, running := f.ackBuildCommand(f.builder), f.ackBuildCommand(f.builder)
+		unacked := f.nextCommand(f.builder)
 		if failing.Slot == running.Slot || running.log(0, "unrelated") {
 			t.Fatalf("the tasks have slots %d and %d, or the second was canceled", failing.Slot, running.Slot)
 		}
@@ -186,7 +190,7 @@ func TestNewBuildSupersedesTheOldOne(t *testing.T) {
 	})
 }
 
-func TestAbnormalEndFreesTheBuilder(t *testing.T) {
+func TestFailedOrInterruptedTaskReleasesBuilderSlot(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		for _, tt := range []struct {
 			want  string
@@ -309,7 +313,7 @@ func TestBaseImages(t *testing.T) {
 		}
 		nodeImages := func() (images []string) {
 			f.update(func(tx *store.Tx) (err error) {
-				images, err = build.Consumers{}.NodeImages(tx, f.builder.ID)
+				images, err = build.ArtifactUsage{}.NodeImages(tx, f.builder.ID)
 				return err
 			})
 			return images
@@ -339,7 +343,7 @@ func TestBaseImages(t *testing.T) {
 // The node that an app is placed on may build the app's image without being enabled
 // as a builder. Unlike a builder, it does not receive every registry login, and the
 // image is not reused for other nodes.
-func TestOwnNodeIsTrustedLessThanBuilder(t *testing.T) {
+func TestNonBuilderNodeGetsFewerLoginsAndItsImageIsNotShared(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		for _, host := range []string{"docker.io", "named.test", "private.test"} {
 			must(f.Images.PutLogin(servertest.Admin(t),
@@ -352,16 +356,16 @@ func TestOwnNodeIsTrustedLessThanBuilder(t *testing.T) {
 			return hosts
 		}
 		f.configure(f.builder, api.BuilderSettings{})
-		own, task := f.join("own"), f.task("source")
+		placementNode, task := f.join("placement"), f.task("source")
 		task.Input.Settings.Args = map[string]string{"BASE": "named.test/base"}
 		err := f.Store.View(t.Context(), func(tx *store.Tx) error { return f.Builds.Check(tx, task) })
 		servertest.WantCode(t, "Check() without a builder", err, api.InvalidState)
 
-		task.OwnNode = own.ID
+		task.PlacementNode = placementNode.ID
 		f.startBuild("shop", task)
-		j := f.ackBuildCommand(own)
+		j := f.ackBuildCommand(placementNode)
 		if got := hosts(j); !slices.Equal(got, []string{"docker.io", "named.test"}) {
-			t.Errorf("the app's own node got logins for %v", got)
+			t.Errorf("the node that the app is placed on got logins for %v", got)
 		}
 		j.finish("a")
 		if !f.wantBuild(f.startBuild("shop", task), api.BuildRunning, "").Tasks[0].Reused {
@@ -369,7 +373,7 @@ func TestOwnNodeIsTrustedLessThanBuilder(t *testing.T) {
 		}
 
 		f.configure(f.builder, api.BuilderSettings{Enabled: true})
-		task.OwnNode = "" // the app now runs on several nodes, so a builder must build it
+		task.PlacementNode = "" // the app now runs on several nodes, so a builder must build it
 		f.startBuild("shop", task)
 		if got := hosts(f.ackBuildCommand(f.builder)); len(got) != 3 {
 			t.Errorf("the builder got logins for %v, want all", got)

@@ -38,12 +38,12 @@ func enabledBuilders(tx *store.Tx) ([]string, error) {
 		WHERE b.enabled AND n.status = 'active' ORDER BY n.name`)
 }
 
-// candidates returns the enabled builders and, if it is active, ownNode: the node
+// candidates returns the enabled builders and, if it is active, placementNode: the node
 // that the app is pinned to, which may build it without being a builder.
-func (s *Service) candidates(tx *store.Tx, ownNode string) (all []candidate, err error) {
+func (s *Service) candidates(tx *store.Tx, placementNode string) (all []candidate, err error) {
 	ids, err := enabledBuilders(tx)
-	if ownNode != "" && !slices.Contains(ids, ownNode) {
-		ids = append(ids, ownNode)
+	if placementNode != "" && !slices.Contains(ids, placementNode) {
+		ids = append(ids, placementNode)
 	}
 	if err != nil || len(ids) == 0 {
 		return nil, err
@@ -64,12 +64,12 @@ func (s *Service) candidates(tx *store.Tx, ownNode string) (all []candidate, err
 
 // Check returns an [api.InvalidState] error that suggests a fix if no node could
 // build t, even after busy or offline builders become available. It uses only t's
-// service, platform, settings and [Task.OwnNode].
+// service, platform, settings and [Task.PlacementNode].
 func (s *Service) Check(tx *store.Tx, t Task) error {
 	if t.MirrorOf != "" {
 		return nil
 	}
-	candidates, err := s.candidates(tx, t.OwnNode)
+	candidates, err := s.candidates(tx, t.PlacementNode)
 	if err != nil {
 		return err
 	}

@@ -105,7 +105,7 @@ func (c candidate) unsuitable(t taskSpec) string {
 		return "does not support builds (upgrade its agent)"
 	case c.OS != "" && !sameArch(c.OS+"/"+c.Arch, t.Platform) && !emulates:
 		return fmt.Sprintf("is %s/%s (if it can emulate %s, enable it with --platform %[3]s)", c.OS, c.Arch, t.Platform)
-	case c.Availability != api.Schedulable && c.ID != t.OwnNode: // an app is updated even on a cordoned node
+	case c.Availability != api.Schedulable && c.ID != t.PlacementNode: // an app is updated even on a cordoned node
 		return "is " + string(c.Availability)
 	case c.Health == nil:
 		return ""

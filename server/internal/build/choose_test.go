@@ -9,7 +9,7 @@ import (
 )
 
 // TestChoose checks which node is selected to run a build. The app is placed on the
-// node named "own", and the node named "last" has the build cache.
+// node named "placement", and the node named "last" has the build cache.
 func TestChoose(t *testing.T) {
 	t.Parallel()
 	type edit = func(*candidate)
@@ -43,16 +43,20 @@ func TestChoose(t *testing.T) {
 		{"least loaded", false, []candidate{builder("a", slots(0)), builder("b")}, ready, "b"},
 		{"has the cache", false, []candidate{builder("a"), builder("last", slots(0))}, ready, "last"},
 		{"has the cache but is busy", false, []candidate{builder("last", slots(0, 1)), builder("z")}, ready, "z"},
-		{"builder before own node", false, []candidate{builder("own", disabled), builder("z", slots(0))}, ready, "z"},
 		{
-			"busy builder before own node", false,
-			[]candidate{builder("a", slots(0, 1)), builder("own", disabled)},
+			"builder before placement node", false,
+			[]candidate{builder("placement", disabled), builder("z", slots(0))},
+			ready, "z",
+		},
+		{
+			"busy builder before placement node", false,
+			[]candidate{builder("a", slots(0, 1)), builder("placement", disabled)},
 			busy, "node a is at its limit",
 		},
 		{
-			"own node if builders are offline", false,
-			[]candidate{builder("a", offline), builder("own", disabled, cordoned)},
-			ready, "own",
+			"placement node if builders are offline", false,
+			[]candidate{builder("a", offline), builder("placement", disabled, cordoned)},
+			ready, "placement",
 		},
 		{"offline", false, []candidate{builder("a", offline), builder("b", arm)}, unavailable, "node a is offline"},
 		{"cordoned", false, []candidate{builder("a", cordoned)}, impossible, "node a is cordoned"},
@@ -85,7 +89,8 @@ func TestChoose(t *testing.T) {
 			c.Health.Features = []string{api.FeatureStaticSites}
 		})}, ready, "b"},
 	} {
-		got := choose(taskSpec{Platform: "linux/amd64", OwnNode: "own", Static: tt.static}, "last", tt.candidates)
+		spec := taskSpec{Platform: "linux/amd64", PlacementNode: "placement", Static: tt.static}
+		got := choose(spec, "last", tt.candidates)
 		matches := strings.Contains(got.reason, tt.want)
 		if tt.verdict == ready {
 			matches = got.node.Name == tt.want

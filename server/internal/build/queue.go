@@ -241,7 +241,7 @@ func (q *Queue) assign(ctx context.Context, t task, now time.Time) error {
 		if err != nil {
 			return err
 		}
-		candidates, err := q.builds.candidates(tx, t.OwnNode)
+		candidates, err := q.builds.candidates(tx, t.PlacementNode)
 		c = choose(t.taskSpec, last.nodeID, candidates)
 		return err
 	})
@@ -310,12 +310,12 @@ func (q *Queue) reuse(ctx context.Context, t task) (bool, error) {
 	var earlier task
 	err := q.cfg.Store.View(ctx, func(tx *store.Tx) (err error) {
 		// An image must come from a node that is trusted to build it. The node that an app
-		// is placed on (OwnNode) may build the app's image without being a builder, but
+		// is placed on (PlacementNode) may build the app's image without being a builder, but
 		// such an image must not be deployed to other nodes.
 		earlier, err = firstTask(tx, `
 			WHERE b.app = $1 AND t.service = $2 AND t.input_key = $3 AND t.state = 'succeeded'
 				AND (t.node_id = '' OR n.status = 'active' AND (t.on_builder OR t.node_id = $4))
-			ORDER BY t.id DESC`, t.app, t.service, t.cacheKey, t.OwnNode)
+			ORDER BY t.id DESC`, t.app, t.service, t.cacheKey, t.PlacementNode)
 		return err
 	})
 	if err != nil || earlier.id == "" {

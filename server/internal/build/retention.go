@@ -81,25 +81,25 @@ func retainFile(tx *store.Tx, buildID, fileID string) error {
 	return nil
 }
 
-// Consumers reports to the file and registry packages which uploaded files and images
-// builds are using.
-type Consumers struct{}
+// ArtifactUsage reports to the file and registry packages which uploaded files and
+// images builds are using. It implements file.Consumers and registry.Consumer.
+type ArtifactUsage struct{}
 
 // FileConsumers returns the names of the apps whose unfinished build needs a file.
-func (Consumers) FileConsumers(tx *store.Tx, fileID string) ([]string, error) {
+func (ArtifactUsage) FileConsumers(tx *store.Tx, fileID string) ([]string, error) {
 	return tx.QueryStrings(`
 		SELECT b.app FROM build_files f JOIN builds b ON b.id = f.build_id WHERE f.file_id = $1`, fileID)
 }
 
 // NodeNeedsFile reports whether a file is the build context of a task that is running
 // on the node.
-func (Consumers) NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error) {
+func (ArtifactUsage) NodeNeedsFile(tx *store.Tx, nodeID, fileID string) (bool, error) {
 	tasks, err := runningOn(tx, nodeID)
 	return slices.ContainsFunc(tasks, func(t task) bool { return t.Context.FileID == fileID }), err
 }
 
 // NodeImages returns the base images of the tasks that a node runs.
-func (Consumers) NodeImages(tx *store.Tx, nodeID string) (images []string, err error) {
+func (ArtifactUsage) NodeImages(tx *store.Tx, nodeID string) (images []string, err error) {
 	tasks, err := runningOn(tx, nodeID)
 	for _, t := range tasks {
 		images = slices.AppendSeq(images, maps.Values(t.baseImages))

@@ -29,8 +29,8 @@ type Task struct {
 	Timeout  time.Duration  // 0 means [api.DefaultBuildTimeout]
 	// ID of the node that the app is placed on by name, or "" if there is none. That
 	// node may build the image even if it is not enabled as a builder.
-	OwnNode string
-	Trace   trace.Context // of the request that started the build
+	PlacementNode string
+	Trace         trace.Context // of the request that started the build
 
 	MirrorOf  string   // image reference
 	Platforms []string // platforms to copy from an index; nil means all
@@ -38,15 +38,15 @@ type Task struct {
 
 // taskSpec is the stored, non-confidential part of a [Task].
 type taskSpec struct {
-	Platform    string      `json:"platform,omitempty"`
-	Context     api.Archive `json:"context,omitzero"`
-	InputSHA256 string      `json:"input_sha256,omitempty"`
-	TimeoutS    int         `json:"timeout_s,omitempty"`
-	OwnNode     string      `json:"own_node,omitempty"`
-	Static      bool        `json:"static,omitempty"`  // the builder must offer [api.FeatureStaticSites]
-	Rebuild     bool        `json:"rebuild,omitempty"` // do not reuse an earlier image
-	MirrorOf    string      `json:"mirror_of,omitempty"`
-	Platforms   []string    `json:"platforms,omitempty"`
+	Platform      string      `json:"platform,omitempty"`
+	Context       api.Archive `json:"context,omitzero"`
+	InputSHA256   string      `json:"input_sha256,omitempty"`
+	TimeoutS      int         `json:"timeout_s,omitempty"`
+	PlacementNode string      `json:"own_node,omitempty"`
+	Static        bool        `json:"static,omitempty"`  // the builder must offer [api.FeatureStaticSites]
+	Rebuild       bool        `json:"rebuild,omitempty"` // do not reuse an earlier image
+	MirrorOf      string      `json:"mirror_of,omitempty"`
+	Platforms     []string    `json:"platforms,omitempty"`
 
 	Trace trace.Context `json:"trace,omitzero"`
 }
@@ -60,8 +60,9 @@ func (t Task) spec() taskSpec {
 	}
 	settings := t.Input.Settings
 	return taskSpec{
-		Platform: t.Platform, Context: t.Context, TimeoutS: int(t.Timeout / time.Second), OwnNode: t.OwnNode,
-		Static: settings.ExplicitStrategy() == api.StrategyStatic, Rebuild: settings.NoCache || settings.Pull,
+		Platform: t.Platform, Context: t.Context, TimeoutS: int(t.Timeout / time.Second),
+		PlacementNode: t.PlacementNode,
+		Static:        settings.ExplicitStrategy() == api.StrategyStatic, Rebuild: settings.NoCache || settings.Pull,
 		Trace: t.Trace,
 	}
 }
@@ -349,9 +350,9 @@ func (s *Service) Images(ctx context.Context, id string) (map[string]string, err
 	})
 }
 
-// OwnNode returns the ID of the node that built any of a build's images without being
+// NonBuilderNode returns the ID of the node that built any of a build's images without being
 // enabled as a builder, or "" if there is none. Other nodes must not run those images.
-func OwnNode(tx *store.Tx, buildID string) (nodeID string, err error) {
+func NonBuilderNode(tx *store.Tx, buildID string) (nodeID string, err error) {
 	err = tx.QueryRow(`SELECT COALESCE(MAX(node_id), '') FROM build_tasks WHERE build_id = $1 AND NOT on_builder`,
 		buildID).Scan(&nodeID)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 
 // This file copies backups from nodes to the server's backup storage, in two stages.
 // First the node uploads the backup to the server; the record's UploadID identifies
-// that transfer. Then package transfer moves the file to backup storage, retrying on
-// its own; from then on, the transfer's ID is in CopyID.
+// that transfer. Once the upload is complete, the transfer's ID is stored in CopyID,
+// and package transfer moves the file to backup storage, retrying on its own.
 
 // Delays between attempts to copy or delete a backup.
 const (

@@ -16,8 +16,8 @@ const tombstoneAge = 24 * time.Hour
 // maxPrunedPerCommand keeps a backup.prune payload small.
 const maxPrunedPerCommand = 500
 
-// planRetention returns a task that deletes the backups that their schedules no longer
-// retain. subjectKey identifies what was backed up; see [backuprecord.SubjectKey].
+// planRetention returns a task that deletes the backups that [backupschedule.Expired]
+// selects. subjectKey identifies what was backed up; see [backuprecord.SubjectKey].
 func planRetention(tx *store.Tx, subjectKey string) (*task, error) {
 	backups, err := backuprecord.Select(tx,
 		`WHERE b.subject_key = $1 AND b.deleted_at = 0 ORDER BY b.id DESC`, subjectKey)

@@ -153,8 +153,8 @@ func (s *Service) createRestoreOperation(
 }
 
 // addRestoreToOperation adds the restore of r to a new operation. If the target node
-// cannot read the backup yet, the operation waits until the backup has been copied to
-// backup storage (the off-node copy).
+// cannot read the backup yet, the operation waits until the backup's node has uploaded
+// a copy to the server.
 func (s *Service) addRestoreToOperation(tx *store.Tx, op api.Operation, r backuprecord.Record) error {
 	tx.AddAuditNote(fmt.Sprintf("from backup %s of %s", r.ID, r.Subject))
 	if err := backuprecord.Lock(tx, r.ID); err != nil {

@@ -39,7 +39,9 @@ func TestRestoreTakesSafetyBackup(t *testing.T) {
 func TestRestoreRefusesUnsuitableBackups(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
-		volume := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{ID: f.a.addVolume("files")}))
+		volume := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{
+			ID: f.a.addVolume("files"),
+		}))
 		f.createDatabase(api.CreateDatabaseRequest{Name: "older", Version: 15})
 
 		_, err := f.restore("older", b.ID)
@@ -66,7 +68,9 @@ func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 		f.a.heldCommandKind = "backup.upload"
 		uncopied := f.backUp()
 		f.a.revoke()
-		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
+		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{
+			DatabaseActionRequest: databaseRequest("orders"),
+		}))
 
 		_, err := f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: uncopied.ID})
 		servertest.WantCode(t, "creating from a backup without a copy", err, api.InvalidState)
@@ -89,9 +93,13 @@ func TestFailedRecoveryPostponesThePurge(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
 		f.a.revoke()
-		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
+		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{
+			DatabaseActionRequest: databaseRequest("orders"),
+		}))
 		f.b.results["db.restore"] = failure("not enough disk space")
-		op := f.finishOperation(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: b.ID}))
+		op := f.finishOperation(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
+			Name: "orders", FromBackup: b.ID,
+		}))
 		equal(t, "operation state", op.State, api.OperationFailed)
 
 		f.advance(api.DatabasePurgeDelay)
@@ -131,7 +139,9 @@ func TestRestoreOnAnotherNodeWaitsForBackupUpload(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			eachDB(t, func(t *testing.T, f *fixture) {
 				f.putSchedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
-				id := f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID
+				id := f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{
+					Name: "local",
+				})).BackupID
 				f.a.heldCommandKind = "backup.upload"
 				op := f.finishOperation(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
 					Name: "copy", Node: "b", FromBackup: id,
@@ -153,7 +163,9 @@ func TestRestoreOnAnotherNodeWaitsForBackupUpload(t *testing.T) {
 
 func TestRestoreVolume(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
-		id := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{ID: f.a.addVolume("old")})).BackupID
+		id := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{
+			ID: f.a.addVolume("old"),
+		})).BackupID
 		f.finishSuccessfully(f.Backups.Verify(f.ctx, api.BackupActionRequest{ID: id}))
 		f.a.data["shop/data"] = "new"
 		op := f.finishSuccessfully(f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id}))
@@ -168,7 +180,9 @@ func TestRestoreVolume(t *testing.T) {
 		f.a.revoke()
 		_, err = f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id})
 		servertest.WantCode(t, "restoring on a revoked node", err, api.NodeInactive)
-		op = f.finishSuccessfully(f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{Backup: id, Node: "b", App: "staging"}))
+		op = f.finishSuccessfully(f.Backups.RestoreVolume(f.ctx, api.RestoreVolumeRequest{
+			Backup: id, Node: "b", App: "staging",
+		}))
 		equal(t, "data on another node", f.b.data["staging/data"], "old")
 		equal(t, "safety backup of a new volume", op.SafetyBackupID, "")
 	})
@@ -216,7 +230,8 @@ func TestImportDeletesItsUpload(t *testing.T) {
 		f.a.results["db.import"] = api.Result{
 			Status: api.OutcomeFailed, Error: "syntax error", Output: []byte(`{"error_line": 42}`),
 		}
-		if op := uploadAndImport("broken"); op.State != api.OperationFailed || op.Import == nil || op.Import.ErrorLine != 42 {
+		op := uploadAndImport("broken")
+		if op.State != api.OperationFailed || op.Import == nil || op.Import.ErrorLine != 42 {
 			t.Errorf("operation = %+v, want a failure at line 42", op)
 		}
 	})

@@ -108,9 +108,11 @@ func TestDeletionWaitsWhileTheFleetIsPaused(t *testing.T) {
 		f.must(f.Backups.Delete(f.ctx, api.BackupActionRequest{ID: manual.ID}))
 		f.advance(day)
 		f.advance(day)
-		equal(t, "backups, files and copies", [3]int{len(f.listBackups("")), len(f.a.files), f.countStoredCopies()}, [3]int{2, 3, 3})
+		equal(t, "backups, files and copies",
+			[3]int{len(f.listBackups("")), len(f.a.files), f.countStoredCopies()}, [3]int{2, 3, 3})
 		f.resume()
-		equal(t, "backups, files and copies", [3]int{len(f.listBackups("")), len(f.a.files), f.countStoredCopies()}, [3]int{1, 1, 1})
+		equal(t, "backups, files and copies",
+			[3]int{len(f.listBackups("")), len(f.a.files), f.countStoredCopies()}, [3]int{1, 1, 1})
 	})
 }
 
@@ -225,7 +227,9 @@ func TestBackupAlerts(t *testing.T) {
 		f.wantAlerts()
 
 		f.storage.down = true
-		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
+		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{
+			DatabaseActionRequest: databaseRequest("orders"),
+		}))
 		f.wantAlerts(failed) // the copy of the final backup
 	})
 }
@@ -271,9 +275,13 @@ func TestLostDatabaseRaisesAlertAndFailsSchedule(t *testing.T) {
 		f.check(err)
 		contains(t, "error of the schedule", page.Items[0].Backups.Error, "was lost")
 
-		op := f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")}))
+		op := f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{
+			DatabaseActionRequest: databaseRequest("orders"),
+		}))
 		contains(t, "warnings", strings.Join(op.Warnings, "\n"), "schedules are deleted with the database: yearly")
-		_, err = f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{DatabaseActionRequest: databaseRequest("orders")})
+		_, err = f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{
+			DatabaseActionRequest: databaseRequest("orders"),
+		})
 		contains(t, "error of an export", api.AsError(err).Detail, "--backup latest")
 		f.wantAlerts()
 	})

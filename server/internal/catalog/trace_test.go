@@ -39,7 +39,9 @@ func TestAllCommandsOfOperationShareRequestTrace(t *testing.T) {
 		// This backup is uploaded only because the restore on another node needs it.
 		f.putSchedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
 		id := f.finishSuccessfully(f.Backups.RunSchedule(scheduled, api.BackupScheduleRequest{Name: "local"})).BackupID
-		f.finishSuccessfully(f.Backups.CreateDatabase(restore, api.CreateDatabaseRequest{Name: "copy", Node: "b", FromBackup: id}))
+		f.finishSuccessfully(f.Backups.CreateDatabase(restore, api.CreateDatabaseRequest{
+			Name: "copy", Node: "b", FromBackup: id,
+		}))
 
 		f.wantTrace(manual, "db.backup backup.upload")
 		f.wantTrace(scheduled, "db.backup")

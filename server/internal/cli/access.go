@@ -53,7 +53,7 @@ configured as described in "beckon-agent authorized-keys --help".`,
 			&urfave.BoolFlag{Name: "all", Usage: "Grant access to all current and future nodes"},
 			&urfave.StringFlag{
 				Name:        "expires",
-				Usage:       "`DURATION` until the grant expires, up to 365d",
+				Usage:       "Expire the grant after `DURATION`, up to 365d",
 				DefaultText: cmdline.TrimDuration(api.DefaultGrantTTL.String()),
 			},
 			&urfave.StringSliceFlag{

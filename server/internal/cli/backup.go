@@ -56,8 +56,8 @@ is interrupted, either the old or the restored data is intact. A SQLite backup c
 be restored to PostgreSQL and vice versa. Use "-" as FILE to read from stdin.
 
 To restore a scheduled backup from backup storage, pass "latest" as FILE. To choose a
-specific backup, pass its name or ID as FILE and set --backup-storage. Both forms require
---passphrase-file.`,
+specific backup, pass its name or ID as FILE and set --backup-storage, or only --storage
+if the backups are in its backups/ directory. Both forms require --passphrase-file.`,
 		Flags: append(slices.Concat(servercli.DataFlags(false), servercli.StorageFlags()), passphraseFlag(),
 			&urfave.BoolFlag{
 				Name:  "replace",

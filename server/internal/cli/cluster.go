@@ -28,9 +28,9 @@ so use "beckon node" to approve, label, rename, revoke or remove it.
 The agent reports an inventory of the cluster's resources. Resource kinds are grouped
 into collectors; for example, the "workloads" collector includes Deployments and Jobs.
 
-Three settings, together called the cluster's scope, limit what the agent collects: the
-access tier, the collectors that you have paused, and the namespaces that you have
-excluded. Change them with "beckon cluster update".`,
+To limit what the agent collects, you can lower its access tier, pause collectors or
+exclude namespaces. In command output, "scope" refers to these three settings.
+Change them with "beckon cluster update".`,
 		Subcommands: []*urfave.Command{
 			listClustersCommand(),
 			{

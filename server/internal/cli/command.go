@@ -94,7 +94,7 @@ func sendSubcommand() *urfave.Command {
 			},
 			&urfave.StringFlag{
 				Name:  "app",
-				Usage: "Target `APP` of a start, stop, restart or remove command",
+				Usage: "Apply a start, stop, restart or remove command to `APP`",
 			},
 			&urfave.StringFlag{
 				Name:  "payload",

@@ -115,7 +115,7 @@ With --from-backup, the version and limits default to those of the backed-up dat
 		Flags: append([]urfave.Flag{
 			&urfave.IntFlag{
 				Name: "version",
-				Usage: fmt.Sprintf("PostgreSQL major version `N`, %d to %d",
+				Usage: fmt.Sprintf("Use PostgreSQL major version `N`, from %d to %d",
 					api.MinPostgresVersion, api.MaxPostgresVersion),
 				DefaultText: fmt.Sprint(api.MaxPostgresVersion),
 			},

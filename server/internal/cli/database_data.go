@@ -53,8 +53,9 @@ func restoreDatabaseCommand() *urfave.Command {
 		Description: `BACKUP is a backup ID, "latest" for the database's newest backup, or OTHER:latest for
 the newest backup of the database OTHER.
 
-The current data is backed up first. This safety backup is ignored when "latest" is
-resolved. If the restore fails, the database is unchanged.`,
+The current data is backed up first. "latest" never selects one of these automatic
+safety backups; to restore one, pass its ID. If the restore fails, the database is
+unchanged.`,
 		ArgsUsage: "DATABASE BACKUP",
 		Flags:     destructiveFlags(api.BackupSafety),
 		Action: databaseAction(func(ctx context.Context, inv *invocation, name string) error {

@@ -52,8 +52,9 @@ func singleServiceFlags() []urfave.Flag {
 		}),
 		text("install-cmd", "Shell `COMMAND` that installs a static site's dependencies", "detected"),
 		text("build-cmd", "Shell `COMMAND` that builds a static site", "detected"),
-		text("output-dir", "`DIR` that contains the built static site", "detected"),
-		text("spa", "Single-page application `MODE` (serve index.html for unknown paths): auto, yes or no", "auto"),
+		text("output-dir", "Serve the built static site from `DIR`", "detected"),
+		text("spa", "Serve index.html for unknown paths, as a single-page application needs; "+
+			"`MODE` is auto, yes or no", "auto"),
 		text("nodejs-image", "`IMAGE` that builds a static site", api.DefaultNodeJSImage),
 		text("server-image", "nginx `IMAGE` that serves a static site", api.DefaultServerImage),
 		text("builder-image", "Cloud Native Buildpacks builder `IMAGE`", api.DefaultBuilderImage),

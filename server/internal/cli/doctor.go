@@ -29,7 +29,7 @@ func doctorCommand() *urfave.Command {
 			&urfave.DurationFlag{
 				Name:  "timeout",
 				Value: 2 * time.Minute,
-				Usage: "Maximum `DURATION` to wait for the report",
+				Usage: "Wait up to `DURATION` for the report",
 			},
 		},
 		Action: apiAction(doctor),

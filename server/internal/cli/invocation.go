@@ -34,7 +34,7 @@ type invocation struct {
 	style        terminal.Style // for out
 	bar          *terminal.Bar  // nil unless info is a terminal
 	json         bool
-	lastProgress map[string]string // by subject, the key last passed to reportIfChanged
+	lastProgress map[string]string // progress last reported for each subject, to suppress repeats
 	warnings     []string          // warnings printed so far
 }
 

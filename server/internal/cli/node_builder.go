@@ -49,7 +49,7 @@ because that node can build it.`,
 				Flags: []urfave.Flag{
 					&urfave.IntFlag{Name: "max-concurrent", Usage: "Build up to `N` images at a time", DefaultText: "1"},
 					cmdline.AllowEmpty(&urfave.StringFlag{
-						Name: "memory", Usage: "Memory limit `SIZE` of each build, such as 2g",
+						Name: "memory", Usage: "Limit each build's memory to `SIZE`, such as 2g",
 						DefaultText: "half of the node's memory, divided by --max-concurrent",
 					}),
 					cmdline.AllowEmptyItems(&urfave.StringSliceFlag{

@@ -35,7 +35,7 @@ func ingressFlags() []urfave.Flag {
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "ingress-trusted-proxy", Usage: "Trust X-Forwarded-* headers from load balancers in `CIDR`",
 		}),
-		text("acme-email", "Contact `EMAIL` for the ACME account", ""),
+		text("acme-email", "Use `EMAIL` as the ACME account's contact address", ""),
 		text("acme-directory", "`URL` of the ACME directory", "Let's Encrypt"),
 		text("acme-roots", "Verify the ACME server with the PEM certificates in `FILE`", "the system's CAs"),
 	}

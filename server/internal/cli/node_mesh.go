@@ -35,7 +35,7 @@ func meshFlags() []urfave.Flag {
 		text("mesh-endpoint", "`HOST[:PORT]` at which peers reach the node over UDP", "detected for a gateway"),
 		text("mesh-port", "UDP `PORT` to listen on",
 			fmt.Sprintf("%d for a gateway or with an endpoint, otherwise any free port", api.DefaultMeshListenPort)),
-		text("mesh-mtu", "MTU of the mesh interface in `BYTES`", "1280, or less if the network requires it"),
+		text("mesh-mtu", "Set the mesh interface's MTU to `BYTES`", "1280, or less if the network requires it"),
 	}
 }
 

@@ -291,7 +291,7 @@ func formatDump(dump *api.ImportSummary) string {
 func destructiveFlags(kind api.BackupKind) []urfave.Flag {
 	return append(waitFlags(dataTimeout),
 		&urfave.BoolFlag{Name: "skip-backup", Usage: "Do not take a " + string(kind) + " backup first"},
-		&urfave.BoolFlag{Name: "yes", Usage: "Do not ask for confirmation of --skip-backup"})
+		&urfave.BoolFlag{Name: "yes", Usage: "With --skip-backup, do not prompt before continuing without a backup"})
 }
 
 // confirmSkipBackup asks before an action that --skip-backup makes irreversible.

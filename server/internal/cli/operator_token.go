@@ -56,7 +56,7 @@ least to most privileged, and each includes the permissions of the previous one:
 					},
 					&urfave.StringFlag{
 						Name:        "expires",
-						Usage:       "`DURATION` until the token expires, such as 30d or 8h",
+						Usage:       "Expire the token after `DURATION`, such as 30d or 8h",
 						DefaultText: "never",
 					},
 				},

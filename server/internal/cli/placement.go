@@ -78,7 +78,7 @@ func rolloutFlags() []urfave.Flag {
 		},
 		&urfave.IntFlag{Name: "max-failures", Usage: "Stop the rollout once `N` nodes have failed", DefaultText: "1"},
 		&urfave.StringFlag{
-			Name: "on-failure", Usage: "`ACTION` when failures stop the rollout: pause or rollback",
+			Name: "on-failure", Usage: "When failures stop the rollout, take `ACTION`: pause or rollback",
 			DefaultText: "pause",
 		},
 	}

@@ -85,7 +85,7 @@ func rolloutStatusCommand() *urfave.Command {
 		ArgsUsage:   "APP|ID",
 		Flags: []urfave.Flag{
 			&urfave.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "Wait until the rollout finishes or pauses"},
-			&urfave.DurationFlag{Name: "timeout", Value: deployTimeout, Usage: "Maximum `DURATION` to watch"},
+			&urfave.DurationFlag{Name: "timeout", Value: deployTimeout, Usage: "Stop watching after `DURATION`"},
 			&urfave.BoolFlag{Name: "nodes", Usage: "List every node instead of the summary"},
 		},
 		Action: apiAction(showRollout),

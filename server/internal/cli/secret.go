@@ -109,8 +109,9 @@ their next deploy.`,
 			},
 			&urfave.BoolFlag{Name: "allow-all-apps", Usage: "Remove the restriction set by --allow-app"},
 			cmdline.AllowEmpty(&urfave.StringFlag{
-				Name:  "as-user",
-				Usage: "Allow the local `USER` to read the set in addition to root; \"\" allows only root",
+				Name: "as-user",
+				Usage: "Allow `USER` to read the set on its assigned nodes; root can always read it, " +
+					"and \"\" allows only root",
 			}),
 		},
 		Action: apiAction(setSecret),

@@ -48,15 +48,15 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		}),
 		&urfave.StringSliceFlag{
 			Name: "port",
-			Usage: "`PORT[/udp]` that the app listens on; unless you use --publish or --route, it is " +
-				"published on a free port of the node's 127.0.0.1",
+			Usage: "Declare that the app listens on `PORT[/udp]`; the port is published on a free port of " +
+				"the node's 127.0.0.1, unless --publish maps this port or a route uses it",
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
 			Usage: "Publish an app port on the node, as with \"docker run -p\"; `MAPPING` is " +
-				"[IP:]NODE_PORT:APP_PORT[/udp]; the short form IP:NODE_PORT takes APP_PORT from the " +
-				"next unpublished --port; \"\" removes all mappings, so that each --port gets a free " +
-				"port on 127.0.0.1",
+				"[IP:]NODE_PORT:APP_PORT[/udp]; the short form IP:NODE_PORT maps the first --port " +
+				"that no earlier --publish has mapped; \"\" removes all mappings, so that each --port gets " +
+				"a free port on 127.0.0.1, except that a port that a route uses stays unpublished",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "route",
@@ -65,7 +65,7 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 				"published on the node unless you pass --publish; \"\" removes all routes",
 		}),
 		&urfave.Float64Flag{Name: "cpu", Usage: "CPU limit in `CORES`, such as 0.5"},
-		&urfave.StringFlag{Name: "memory", Usage: "Memory limit `SIZE`, such as 256m or 2g"},
+		&urfave.StringFlag{Name: "memory", Usage: "Limit each instance's memory to `SIZE`, such as 256m or 2g"},
 		&urfave.StringFlag{
 			Name:        "restart",
 			Usage:       "Restart `POLICY`: no, always, on-failure or unless-stopped",
@@ -73,7 +73,7 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		},
 		&urfave.StringFlag{
 			Name:        "min-ready",
-			Usage:       "`DURATION` an instance must run without restarting to be considered ready",
+			Usage:       "Consider an instance ready only after it has run for `DURATION` without restarting",
 			DefaultText: "3s if the app has no port or health check, otherwise 0",
 		},
 	}

@@ -69,7 +69,7 @@ the cluster NODE, and --tier, --namespace and --release default to that cluster'
 		Flags: append([]urfave.Flag{
 			&urfave.StringFlag{Name: "name", Usage: "Node `NAME` (default: the host name, or a generated name)"},
 			&urfave.StringSliceFlag{Name: "label", Usage: "Set the node label `KEY=VALUE`"},
-			&urfave.StringFlag{Name: "expires", Usage: "`DURATION` until the token expires", DefaultText: "1h"},
+			&urfave.StringFlag{Name: "expires", Usage: "Expire the token after `DURATION`", DefaultText: "1h"},
 			&urfave.StringFlag{
 				Name:  "replaces",
 				Usage: "Revoke `NODE` when the token is used, such as after reinstalling a machine",

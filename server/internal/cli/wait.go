@@ -32,7 +32,7 @@ func waitFlags(timeout time.Duration) []urfave.Flag {
 
 func timeoutFlag(timeout time.Duration) urfave.Flag {
 	return &urfave.DurationFlag{
-		Name: "timeout", Value: timeout, Usage: "Maximum `DURATION` to wait for the result",
+		Name: "timeout", Value: timeout, Usage: "Wait up to `DURATION` for the result",
 	}
 }
 

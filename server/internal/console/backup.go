@@ -36,15 +36,15 @@ func loadBackup(r *request) backupPage {
 	return p
 }
 
-// subjectBackups is the data of the "subject-backups" component. A subject is the
-// resource that is backed up, such as a database or a volume.
-type subjectBackups struct {
+// schedulesAndBackups is the data of the "schedules-and-backups" component: the backup
+// schedules and backups of one database or volume.
+type schedulesAndBackups struct {
 	Schedules []api.BackupSchedule
 	Backups   api.Page[api.Backup]
 }
 
-func loadSubjectBackups(r *request, filter api.SubjectFilter) subjectBackups {
-	return subjectBackups{
+func loadSchedulesAndBackups(r *request, filter api.SubjectFilter) schedulesAndBackups {
+	return schedulesAndBackups{
 		get(r, api.ListBackupSchedules, api.ListBackupsRequest{SubjectFilter: filter}).Items,
 		get(r, api.ListBackups, api.ListBackupsRequest{PageRequest: r.pageRequest(), SubjectFilter: filter}),
 	}

@@ -62,12 +62,12 @@ func loadDatabase(r *request) databasePage {
 
 type databaseBackupsPage struct {
 	databaseHeader
-	subjectBackups
+	schedulesAndBackups
 }
 
 func loadDatabaseBackups(r *request) databaseBackupsPage {
 	h := loadDatabaseHeader(r)
-	return databaseBackupsPage{h, loadSubjectBackups(r, h.filter())}
+	return databaseBackupsPage{h, loadSchedulesAndBackups(r, h.filter())}
 }
 
 type databaseOperationsPage struct {

@@ -15,14 +15,14 @@ func loadVolumes(r *request) api.Page[api.Volume] {
 
 type volumePage struct {
 	Volume api.Volume
-	subjectBackups
+	schedulesAndBackups
 }
 
 func loadVolume(r *request) volumePage {
 	v := findVolume(r, api.Subject{
 		App: r.PathValue("app"), NodeID: r.PathValue("node"), Volume: r.FormValue("key"),
 	})
-	return volumePage{v, loadSubjectBackups(r, api.SubjectFilter{App: v.App, Volume: v.Key, Node: v.NodeID})}
+	return volumePage{v, loadSchedulesAndBackups(r, api.SubjectFilter{App: v.App, Volume: v.Key, Node: v.NodeID})}
 }
 
 func findVolume(r *request, s api.Subject) api.Volume {

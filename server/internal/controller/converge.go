@@ -45,7 +45,7 @@ func (c *Controller) converge(ctx context.Context) (examined int, err error) {
 			return err
 		})
 		if appErr == nil {
-			examined, appErr = examined+appOverhead+len(p.hosts), c.apply(ctx, p, members)
+			examined, appErr = examined+appOverhead+len(p.nodes), c.apply(ctx, p, members)
 		}
 		if appErr != nil && !errors.Is(appErr, errStalePlan) {
 			err = errors.Join(err, fmt.Errorf("app %s: %w", a.name, appErr))
@@ -76,18 +76,18 @@ func loadPlanner(
 	if allNodes {
 		placements = nil
 	}
-	hosts := f.hosts(all, placements...)
-	for i := range hosts {
-		hosts[i].rolloutState = members[hosts[i].ID].State
+	nodes := f.appNodes(all, placements...)
+	for i := range nodes {
+		nodes[i].rolloutState = members[nodes[i].ID].State
 	}
-	p := newPlanner(d, hosts)
+	p := newPlanner(d, nodes)
 	// Each node's app count and reserved resources are expensive to read. They matter
 	// only if a placement with a node count selects a node that lacks the app.
-	for i, h := range hosts {
-		if f.ids == nil && !h.hasApp() && (d.stable.Placement.Count > 0 && p.stableDecisions[i].Selected ||
+	for i, n := range nodes {
+		if f.ids == nil && !n.hasApp() && (d.stable.Placement.Count > 0 && p.stableDecisions[i].Selected ||
 			d.next.Placement.Count > 0 && p.nextDecisions[i].Selected) {
-			err = addLoad(tx, hosts)
-			return newPlanner(d, hosts), members, err
+			err = addLoad(tx, nodes)
+			return newPlanner(d, nodes), members, err
 		}
 	}
 	return p, members, nil
@@ -192,14 +192,14 @@ func (t target) updateMembers(tx *store.Tx, changes []memberChange) (err error) 
 	return nil
 }
 
-// cancelUnackedDeploys cancels the deploys that hosts have not acknowledged.
-func (c *Controller) cancelUnackedDeploys(tx *store.Tx, hosts []host) error {
-	for _, h := range hosts {
+// cancelUnackedDeploys cancels the deploys that nodes have not acknowledged.
+func (c *Controller) cancelUnackedDeploys(tx *store.Tx, nodes []appNode) error {
+	for _, n := range nodes {
 		state := api.RolloutNodeOffline
-		if h.Online {
+		if n.Online {
 			state = api.RolloutNodeSkipped
 		}
-		if err := c.cancelUnackedDeploy(tx, h.deployingID, state); err != nil {
+		if err := c.cancelUnackedDeploy(tx, n.deployingID, state); err != nil {
 			return err
 		}
 	}
@@ -219,15 +219,15 @@ func (c *Controller) cancelUnackedDeploy(tx *store.Tx, deploymentID string, stat
 	return c.cfg.Commands.Withdraw(tx, d.CommandID)
 }
 
-// execute queues the command for each change. It skips a change if its host, or a
-// host that is taking over the app from it, has changed since the plan was
+// execute queues the command for each change. It skips a change if its node, or a
+// node that is taking over the app from it, has changed since the plan was
 // computed.
 func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
-	var planned []*host
+	var planned []*appNode
 	for _, ch := range changes {
-		planned = append(append(planned, ch.host), ch.replacements...)
+		planned = append(append(planned, ch.appNode), ch.replacements...)
 	}
-	unchanged, err := c.unchangedHosts(tx, p.desired, planned)
+	unchanged, err := c.unchangedNodes(tx, p.desired, planned)
 	if err != nil {
 		return err
 	}
@@ -235,19 +235,19 @@ func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 	if err != nil {
 		return err
 	}
-	changed := func(h *host) bool { return !unchanged[h.ID] }
+	changed := func(n *appNode) bool { return !unchanged[n.ID] }
 	for _, ch := range changes {
 		switch {
-		case changed(ch.host) || slices.ContainsFunc(ch.replacements, changed):
+		case changed(ch.appNode) || slices.ContainsFunc(ch.replacements, changed):
 			continue
 		case !ch.deploys():
-			err = c.remove(tx, p.appRow, ch.host)
+			err = c.remove(tx, p.appRow, ch.appNode)
 		case updating >= p.maxParallel():
 			continue
 		default:
 			updating++
 			var id string
-			if id, err = c.deploy(tx, p.stable, *ch.host); err == nil {
+			if id, err = c.deploy(tx, p.stable, *ch.appNode); err == nil {
 				err = p.stable.RecordCatchUp(tx, ch.ID, id, api.RolloutNodeUpdating)
 			}
 		}
@@ -266,11 +266,11 @@ func (c *Controller) execute(tx *store.Tx, p *planner, changes []change) error {
 	return nil
 }
 
-// unchangedHosts returns the IDs of the hosts that have not changed since they were read.
-func (c *Controller) unchangedHosts(tx *store.Tx, d desired, hosts []*host) (map[string]bool, error) {
-	before, unchanged := map[string]*host{}, map[string]bool{}
-	for _, h := range hosts {
-		before[h.ID] = h
+// unchangedNodes returns the IDs of the nodes that have not changed since they were read.
+func (c *Controller) unchangedNodes(tx *store.Tx, d desired, nodes []*appNode) (map[string]bool, error) {
+	before, unchanged := map[string]*appNode{}, map[string]bool{}
+	for _, n := range nodes {
+		before[n.ID] = n
 	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(before)), rollout.NodesPerStep) {
 		f, err := c.loadFleet(tx, ids...)
@@ -281,22 +281,22 @@ func (c *Controller) unchangedHosts(tx *store.Tx, d desired, hosts []*host) (map
 		if err != nil {
 			return nil, err
 		}
-		for _, h := range f.hosts(all) {
-			old := before[h.ID]
-			unchanged[h.ID] = h.observed == old.observed && h.Online && h.Name == old.Name &&
-				h.Availability == old.Availability && maps.Equal(h.Labels, old.Labels)
+		for _, n := range f.appNodes(all) {
+			old := before[n.ID]
+			unchanged[n.ID] = n.observed == old.observed && n.Online && n.Name == old.Name &&
+				n.Availability == old.Availability && maps.Equal(n.Labels, old.Labels)
 		}
 	}
 	return unchanged, nil
 }
 
-func (c *Controller) remove(tx *store.Tx, a appRow, h *host) error {
+func (c *Controller) remove(tx *store.Tx, a appRow, n *appNode) error {
 	// The agent removes the app only if DeploymentID is its current deployment. This
 	// protects a deployment that the server has no record of.
-	p := api.RemovePayload{AppID: a.id, App: a.name, DeploymentID: h.deploymentID}
+	p := api.RemovePayload{AppID: a.id, App: a.name, DeploymentID: n.deploymentID}
 	if a.removing {
 		p.DeploymentID, p.Volumes = "", a.removeVolumes
 	}
-	_, err := command.Enqueue(tx, c.cfg.Commands, h.row(), api.Remove, p)
+	_, err := command.Enqueue(tx, c.cfg.Commands, n.row(), api.Remove, p)
 	return err
 }

@@ -29,11 +29,11 @@ func (c *Controller) Redeploy(tx *store.Tx, appName, nodeID string) error {
 	if err != nil {
 		return err
 	}
-	h := f.hosts(all)[0]
-	if !h.Online || h.unreported || h.orphan || h.commandPending || !deployment.Live(h.state) {
+	n := f.appNodes(all)[0]
+	if !n.Online || n.unreported || n.orphan || n.commandPending || !deployment.Live(n.state) {
 		return nil
 	}
-	current, err := deployment.Get(tx, h.deploymentID)
+	current, err := deployment.Get(tx, n.deploymentID)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (c *Controller) Redeploy(tx *store.Tx, appName, nodeID string) error {
 	if err := lockApp(tx, d.id); err != nil {
 		return err
 	}
-	_, err = c.deploy(tx, t, h)
+	_, err = c.deploy(tx, t, n)
 	return err
 }
 

@@ -40,14 +40,14 @@ type Selection struct {
 	Restricted []string        // IDs of the nodes in Nodes where only admins may deploy over the app's data
 	Warnings   []string
 
-	target target
-	hosts  []host // hosts[i] describes Nodes[i]
+	target   target
+	appNodes []appNode // appNodes[i] describes Nodes[i]
 }
 
 // Platforms returns the distinct container platforms of s.Nodes, sorted.
 func (s Selection) Platforms() (platforms []string) {
-	for _, h := range s.hosts {
-		if p := scheduler.NormalizePlatform(h.Arch); p != "" && !slices.Contains(platforms, p) {
+	for _, n := range s.appNodes {
+		if p := scheduler.NormalizePlatform(n.Arch); p != "" && !slices.Contains(platforms, p) {
 			platforms = append(platforms, p)
 		}
 	}
@@ -83,25 +83,25 @@ func (c *Controller) Select(tx *store.Tx, r revision.Revision, p api.Placement) 
 	if err != nil {
 		return s, err
 	}
-	hosts, err := c.loadHosts(tx, r.App, ids...)
+	nodes, err := c.loadAppNodes(tx, r.App, ids...)
 	if err == nil && p.Count > 0 {
-		err = addLoad(tx, hosts)
+		err = addLoad(tx, nodes)
 	}
 	if err != nil {
 		return s, err
 	}
-	decisions := s.target.schedule(hosts)
+	decisions := s.target.schedule(nodes)
 	s.Selected = map[string]bool{}
 	var ineligible []scheduler.Decision
 	var untrusted []string // names of nodes whose volumes a non-admin token could have written
 	for i, d := range decisions {
 		s.Selected[d.NodeID] = d.Selected
 		if d.Eligible {
-			s.Nodes, s.hosts = append(s.Nodes, hosts[i].row()), append(s.hosts, hosts[i])
-			if hosts[i].hostAccess {
+			s.Nodes, s.appNodes = append(s.Nodes, nodes[i].row()), append(s.appNodes, nodes[i])
+			if nodes[i].hostAccess {
 				s.Restricted = append(s.Restricted, d.NodeID)
-			} else if hosts[i].hasVolumes && r.HostAccess {
-				untrusted = append(untrusted, hosts[i].Name)
+			} else if nodes[i].hasVolumes && r.HostAccess {
+				untrusted = append(untrusted, nodes[i].Name)
 			}
 		} else if d.Selected || d.Matches && p.Count == 0 {
 			ineligible = append(ineligible, d)
@@ -137,7 +137,7 @@ func (c *Controller) checkNamedNode(tx *store.Tx, t target) (string, error) {
 	return n.ID, err
 }
 
-func (c *Controller) loadHosts(tx *store.Tx, appName string, ids ...string) ([]host, error) {
+func (c *Controller) loadAppNodes(tx *store.Tx, appName string, ids ...string) ([]appNode, error) {
 	f, err := c.loadFleet(tx, ids...)
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (c *Controller) loadHosts(tx *store.Tx, appName string, ids ...string) ([]h
 	if err != nil {
 		return nil, err
 	}
-	return f.hosts(all), nil
+	return f.appNodes(all), nil
 }
 
 // Begin creates the rollout of a revision, queues its first commands and returns
@@ -161,11 +161,11 @@ func (c *Controller) Begin(
 			return "", err
 		}
 	}
-	s.target.Rollout = rollout.Rollout{Policy: policy, Size: len(s.hosts)}
-	return c.begin(tx, s.target, s.hosts)
+	s.target.Rollout = rollout.Rollout{Policy: policy, Size: len(s.appNodes)}
+	return c.begin(tx, s.target, s.appNodes)
 }
 
-func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err error) {
+func (c *Controller) begin(tx *store.Tx, t target, nodes []appNode) (id string, err error) {
 	r := t.revision
 	t.SubjectID, t.Subject, t.VersionID, t.Version = r.AppID, r.App, r.ID, r.Number
 	if t.Params, err = json.Marshal(t.params); err != nil {
@@ -184,14 +184,14 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 		priority int
 	}
 	groups := map[group][]string{}
-	for _, h := range hosts {
-		g := group{t.initialMember(h, scheduler.Decision{Eligible: true}, t.userInitiated()).State, priorityNormal}
-		if h.deployingID != "" {
+	for _, n := range nodes {
+		g := group{t.initialMember(n, scheduler.Decision{Eligible: true}, t.userInitiated()).State, priorityNormal}
+		if n.deployingID != "" {
 			g.priority = priorityDeploying
-		} else if h.revision > stable.Version {
+		} else if n.revision > stable.Version {
 			g.priority = priorityUnstable
 		}
-		groups[g] = append(groups[g], h.ID)
+		groups[g] = append(groups[g], n.ID)
 	}
 	for g, ids := range groups {
 		if err := t.Add(tx, g.state, g.priority, ids...); err != nil {
@@ -201,8 +201,8 @@ func (c *Controller) begin(tx *store.Tx, t target, hosts []host) (id string, err
 	return t.ID, c.takeFirstStep(tx, t.Rollout)
 }
 
-// takeFirstStep advances a rollout that was just created or resumed within tx, instead
-// of waiting for the controller's loop.
+// takeFirstStep advances a rollout that was just created or resumed. It does so in tx,
+// instead of waiting for the controller's loop.
 func (c *Controller) takeFirstStep(tx *store.Tx, r rollout.Rollout) error {
 	t, err := loadTarget(tx, r)
 	// A rollout starts a stopped app, unless it only changes environment variables or
@@ -227,7 +227,7 @@ func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []
 	if err != nil {
 		return nil, err
 	}
-	hosts, err := c.loadHosts(tx, r.Subject, ids...)
+	nodes, err := c.loadAppNodes(tx, r.Subject, ids...)
 	if err != nil {
 		return nil, err
 	}
@@ -240,19 +240,19 @@ func (c driver) Start(tx *store.Tx, r rollout.Rollout, ids []string) (members []
 		}
 	}
 	active := map[string]bool{}
-	for _, h := range hosts {
-		active[h.ID] = true
+	for _, n := range nodes {
+		active[n.ID] = true
 		// The scheduler has already selected this node. Only recheck its eligibility.
-		m := t.initialMember(h, t.schedule([]host{h})[0], t.userInitiated())
+		m := t.initialMember(n, t.schedule([]appNode{n})[0], t.userInitiated())
 		if m.State == api.RolloutNodePending {
-			if h.deployingID == "" {
+			if n.deployingID == "" {
 				if updating >= r.MaxParallel() {
 					continue
 				}
 				updating++
 			}
 			m.State = api.RolloutNodeUpdating
-			m.TaskID, err = c.deploy(tx, t, h)
+			m.TaskID, err = c.deploy(tx, t, n)
 			if cause, ok := errors.AsType[*api.Error](err); ok && r.Batches > 1 {
 				m.State, m.Message = api.RolloutNodeFailed, cause.Detail
 			} else if err != nil {
@@ -284,16 +284,16 @@ func (c driver) RollBack(tx *store.Tx, r rollout.Rollout) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	hosts, err := c.loadHosts(tx, d.name)
+	nodes, err := c.loadAppNodes(tx, d.name)
 	if err != nil {
 		return "", err
 	}
 	t := d.stable
-	var affected []host
-	for i, decision := range t.schedule(hosts) {
-		h := hosts[i]
-		if decision.Selected && d.rollbackReverts(r.Version, max(h.revision, h.deployingRevision)) {
-			affected = append(affected, h)
+	var affected []appNode
+	for i, decision := range t.schedule(nodes) {
+		n := nodes[i]
+		if decision.Selected && d.rollbackReverts(r.Version, max(n.revision, n.deployingRevision)) {
+			affected = append(affected, n)
 		}
 	}
 	t.Admin = t.Admin || d.next.Admin // r may have restricted the app's volumes to admins
@@ -333,22 +333,22 @@ func deployPayload(r revision.Revision, deploymentID string) api.DeployPayload {
 
 // deploy creates a deployment of t's revision, queues its command and returns the
 // deployment's ID.
-func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err error) {
+func (c *Controller) deploy(tx *store.Tx, t target, n appNode) (id string, err error) {
 	r := t.revision
 	p := deployPayload(r, tx.NewID("dep"))
-	if p.NodeValues, err = r.Redacted.NodeValues(h.ID, h.Name, h.Labels); err != nil {
+	if p.NodeValues, err = r.Redacted.ResolveNodeEnv(n.ID, n.Name, n.Labels); err != nil {
 		return "", err
 	}
 	p.KeepStopped = p.KeepStopped || t.keepStopped || t.RollbackOf > 0
 	sources := []string{r.ImageRevisionID}
-	if h.revision >= r.Number { // an image tag may have moved since the node first ran r
+	if n.revision >= r.Number { // an image tag may have moved since the node first ran r
 		sources, p.ExactImages, p.RequireVolumes = append(sources, r.ID), true, true
 	}
 	for _, source := range sources {
 		if source == "" {
 			continue
 		}
-		pinned, err := deployment.Images(tx, source, h.ID)
+		pinned, err := deployment.Images(tx, source, n.ID)
 		if err != nil {
 			return "", err
 		}
@@ -359,20 +359,20 @@ func (c *Controller) deploy(tx *store.Tx, t target, h host) (id string, err erro
 	for service := range r.Images {
 		p.Images[service] = api.NodeImage{ID: p.Images[service].ID, Digest: r.Digests[service]}
 	}
-	d := api.Deployment{ID: p.DeploymentID, NodeID: h.ID, Images: p.Images}
-	if d.CommandID, err = command.EnqueueFor(tx, c.cfg.Commands, t.origin(), h.row(), api.Deploy, p); err != nil {
+	d := api.Deployment{ID: p.DeploymentID, NodeID: n.ID, Images: p.Images}
+	if d.CommandID, err = command.EnqueueFor(tx, c.cfg.Commands, t.origin(), n.row(), api.Deploy, p); err != nil {
 		return "", err
 	}
 	if err := deployment.Create(tx, r, d, p.NodeValues); err != nil {
 		return "", err
 	}
 	if r.Redacted.UsesIngress() {
-		if err := c.cfg.Ingress.DeploymentsChanged(tx, h.ID); err != nil {
+		if err := c.cfg.Ingress.DeploymentsChanged(tx, n.ID); err != nil {
 			return "", err
 		}
 	}
 	return d.ID, event.Record(tx, api.Event{
-		Kind: "deployment_waiting", NodeID: h.ID, AppID: r.AppID, App: r.App, Subject: d.ID,
-		Message: fmt.Sprintf("revision %d on %s", r.Number, h.Name),
+		Kind: "deployment_waiting", NodeID: n.ID, AppID: r.AppID, App: r.App, Subject: d.ID,
+		Message: fmt.Sprintf("revision %d on %s", r.Number, n.Name),
 	})
 }

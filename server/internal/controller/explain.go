@@ -52,6 +52,9 @@ func (c *Controller) ListPlacement(
 // planAllApps returns the planned action for every app on each node that runs it or
 // will run it, and lists the deployments of unknown apps (orphans). If node IDs are
 // given, it returns only the results for those nodes.
+//
+// Each [api.Difference] is one planned action for one node, not a diff between
+// revisions. The type is named after "beckon fleet diff" and its API endpoint.
 func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Difference, err error) {
 	apps, err := queryApps(tx, `ORDER BY name`)
 	if err != nil {
@@ -95,11 +98,11 @@ func (c *Controller) planAllApps(tx *store.Tx, ids ...string) (items []api.Diffe
 	return items, err
 }
 
-// dependsOnOtherNodes reports whether planning for p's hosts requires the state of all
-// other nodes too, because the placement has a node count or a host is draining.
+// dependsOnOtherNodes reports whether planning for p's nodes requires the state of all
+// other nodes too, because the placement has a node count or a node is draining.
 func (p *planner) dependsOnOtherNodes() bool {
-	return slices.ContainsFunc(p.hosts, func(h host) bool {
-		return p.stable.Placement.Count > 0 || p.next.Placement.Count > 0 || h.Availability == api.Draining
+	return slices.ContainsFunc(p.nodes, func(n appNode) bool {
+		return p.stable.Placement.Count > 0 || p.next.Placement.Count > 0 || n.Availability == api.Draining
 	})
 }
 
@@ -137,7 +140,8 @@ func (c *Controller) ListNodeApps(
 	return page, err
 }
 
-// ListDifferences implements [api.ListDifferences].
+// ListDifferences implements [api.ListDifferences] ("beckon fleet diff"). It lists the
+// planned actions for the nodes that are not in their desired state.
 func (c *Controller) ListDifferences(
 	ctx context.Context, req api.ListDifferencesRequest,
 ) (page api.Page[api.Difference], err error) {

@@ -213,38 +213,38 @@ func observeWithAttempts(tx *store.Tx, d desired, ids ...string) (observations, 
 		})
 }
 
-// host is a node together with the state of one app on it.
-type host struct {
+// appNode is a node together with the state of one app on it.
+type appNode struct {
 	scheduler.Node
 	observed
 	unreported   bool                 // the node has not reported its apps since a server restore
 	rolloutState api.RolloutNodeState // the node's state in the app's unfinished rollout, if any
 }
 
-func (h host) row() node.Row {
-	return node.Row{ID: h.ID, Name: h.Name, Status: api.StatusActive, Labels: h.Labels, Tier: h.Tier}
+func (n appNode) row() node.Row {
+	return node.Row{ID: n.ID, Name: n.Name, Status: api.StatusActive, Labels: n.Labels, Tier: n.Tier}
 }
 
-// hosts combines the fleet with an app's state. If any placements are given, it
+// appNodes combines the fleet with an app's state. If any placements are given, it
 // omits the nodes that match none of them and have no observed state for the app.
-func (f fleet) hosts(all observations, placements ...api.Placement) (hosts []host) {
+func (f fleet) appNodes(all observations, placements ...api.Placement) (nodes []appNode) {
 	for i := range f.nodes {
 		n := &f.nodes[i]
 		matches := func(p api.Placement) bool { return matchesPlacement(n, p) }
 		if all[n.ID] != nil || len(placements) == 0 || slices.ContainsFunc(placements, matches) {
-			hosts = append(hosts, host{Node: *n, observed: *all.forNode(n.ID), unreported: f.unreported[n.ID]})
+			nodes = append(nodes, appNode{Node: *n, observed: *all.forNode(n.ID), unreported: f.unreported[n.ID]})
 		}
 	}
-	return hosts
+	return nodes
 }
 
 func matchesPlacement(n *scheduler.Node, p api.Placement) bool {
 	return p.Node == n.ID || p.Node == "" && !p.IsEmpty() && node.Row{Labels: n.Labels}.HasLabels(p.Labels)
 }
 
-// addLoad fills in each host's app count, reserved resources and system ports
+// addLoad fills in each node's app count, reserved resources and system ports
 // (those that ingress and the mesh listen on).
-func addLoad(tx *store.Tx, hosts []host) error {
+func addLoad(tx *store.Tx, nodes []appNode) error {
 	type reservation struct {
 		cpuCores float64
 		memBytes int64
@@ -268,19 +268,19 @@ func addLoad(tx *store.Tx, hosts []host) error {
 	if err != nil {
 		return err
 	}
-	byID := make(map[string]*host, len(hosts))
-	for i := range hosts {
-		hosts[i].SystemPorts = systemPorts[hosts[i].ID]
-		byID[hosts[i].ID] = &hosts[i]
+	byID := make(map[string]*appNode, len(nodes))
+	for i := range nodes {
+		nodes[i].SystemPorts = systemPorts[nodes[i].ID]
+		byID[nodes[i].ID] = &nodes[i]
 	}
 	return scanEach(tx, `
 		SELECT node_id, MAX(revision_id) FROM deployments d WHERE `+deployment.IsActive+`
 		GROUP BY app, node_id`, nil, nil, []any{&nodeID, &revisionID}, func() {
-		if h := byID[nodeID]; h != nil {
-			h.AppCount++
-			h.ReservedCPU += reserved[revisionID].cpuCores
-			h.ReservedMem += reserved[revisionID].memBytes
-			h.ReservedPorts = append(h.ReservedPorts, reserved[revisionID].ports...)
+		if n := byID[nodeID]; n != nil {
+			n.AppCount++
+			n.ReservedCPU += reserved[revisionID].cpuCores
+			n.ReservedMem += reserved[revisionID].memBytes
+			n.ReservedPorts = append(n.ReservedPorts, reserved[revisionID].ports...)
 		}
 	})
 }

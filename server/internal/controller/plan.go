@@ -26,36 +26,36 @@ const (
 	reasonFleetPaused = "waiting for `beckon fleet resume`"
 )
 
-// schedule returns the scheduler's decision for each host.
-func (t target) schedule(hosts []host) []scheduler.Decision {
+// schedule returns the scheduler's decision for each node.
+func (t target) schedule(nodes []appNode) []scheduler.Decision {
 	if t.Placement.IsEmpty() {
-		return make([]scheduler.Decision, len(hosts))
+		return make([]scheduler.Decision, len(nodes))
 	}
-	app, nodes := t.schedulerApp(), make([]scheduler.Node, len(hosts))
-	for i, h := range hosts {
+	app, candidates := t.schedulerApp(), make([]scheduler.Node, len(nodes))
+	for i, n := range nodes {
 		// Treat a node that an unfinished rollout has selected as if it had the app,
 		// so that the scheduler does not replace it.
-		chosen := t.Open() && t.Placement.Count > 0 && h.Online &&
-			(h.rolloutState == api.RolloutNodePending || h.rolloutState == api.RolloutNodeFailed)
-		nodes[i] = h.Node
-		nodes[i].HasApp, nodes[i].HasVolumes = h.hasApp() || h.orphan || chosen, h.hasVolumes
-		nodes[i].OldestVolumeID = h.oldestVolumeID
-		if h.ID == t.Placement.Node {
-			app.Placement.Node = h.Name // so that the scheduler's reasons show the name, not the ID
+		chosen := t.Open() && t.Placement.Count > 0 && n.Online &&
+			(n.rolloutState == api.RolloutNodePending || n.rolloutState == api.RolloutNodeFailed)
+		candidates[i] = n.Node
+		candidates[i].HasApp, candidates[i].HasVolumes = n.hasApp() || n.orphan || chosen, n.hasVolumes
+		candidates[i].OldestVolumeID = n.oldestVolumeID
+		if n.ID == t.Placement.Node {
+			app.Placement.Node = n.Name // so that the scheduler's reasons show the name, not the ID
 		}
 	}
-	return scheduler.Schedule(app, nodes)
+	return scheduler.Schedule(app, candidates)
 }
 
 // change is the plan for one app on one node.
 type change struct {
-	*host
+	*appNode
 	action          api.PlacementAction // empty if the node neither has nor gets the app
 	reason          string
 	selected        bool
-	desiredRevision int64   // 0 if there is none
-	ready           bool    // the controller may carry out the action now
-	replacements    []*host // other hosts that must be healthy before the app is removed
+	desiredRevision int64      // 0 if there is none
+	ready           bool       // the controller may carry out the action now
+	replacements    []*appNode // other nodes that must be healthy before the app is removed
 }
 
 // notReady returns c with its action postponed for the given reason.
@@ -74,72 +74,72 @@ func (c change) deploys() bool {
 	return c.action == api.PlacementAdd || c.action == api.PlacementUpdate
 }
 
-// planner compares an app's desired state with its hosts. It does no I/O.
+// planner compares an app's desired state with its nodes. It does no I/O.
 //
 // In this file, "stable" refers to the app's last completed rollout, and "next" to a
 // later rollout that has not completed.
 type planner struct {
 	desired
-	hosts                          []host
+	nodes                          []appNode
 	stableDecisions, nextDecisions []scheduler.Decision
-	selectedCount                  int     // hosts that the stable placement selects
-	healthy                        []*host // selected hosts that are up to date and running
-	failed                         []*host // selected hosts whose failed update counts toward max_failures
+	selectedCount                  int        // nodes that the stable placement selects
+	healthy                        []*appNode // selected nodes that are up to date and running
+	failed                         []*appNode // selected nodes whose failed update counts toward max_failures
 }
 
-func newPlanner(d desired, hosts []host) *planner {
+func newPlanner(d desired, nodes []appNode) *planner {
 	p := &planner{
-		desired: d, hosts: hosts,
-		stableDecisions: d.stable.schedule(hosts), nextDecisions: d.next.schedule(hosts),
+		desired: d, nodes: nodes,
+		stableDecisions: d.stable.schedule(nodes), nextDecisions: d.next.schedule(nodes),
 	}
-	for i, h := range hosts {
+	for i, n := range nodes {
 		if !p.stableDecisions[i].Selected {
 			continue
 		}
 		p.selectedCount++
-		if p.behind(&h) && h.failures > 0 && !h.failureSkipped {
-			p.failed = append(p.failed, &hosts[i])
+		if p.behind(&n) && n.failures > 0 && !n.failureSkipped {
+			p.failed = append(p.failed, &nodes[i])
 		}
-		if h.Online && h.state == api.DeploymentRunning && !h.stopped && !h.commandPending && !h.unreported &&
-			!p.outdated(&h) {
-			p.healthy = append(p.healthy, &hosts[i])
+		if n.Online && n.state == api.DeploymentRunning && !n.stopped && !n.commandPending && !n.unreported &&
+			!p.outdated(&n) {
+			p.healthy = append(p.healthy, &nodes[i])
 		}
 	}
 	return p
 }
 
-// plan returns one change for each host.
+// plan returns one change for each node.
 func (p *planner) plan() []change {
-	changes := make([]change, len(p.hosts))
-	for i := range p.hosts {
-		changes[i] = p.checkPreconditions(p.planHost(&p.hosts[i], p.stableDecisions[i], p.nextDecisions[i]))
+	changes := make([]change, len(p.nodes))
+	for i := range p.nodes {
+		changes[i] = p.checkPreconditions(p.planNode(&p.nodes[i], p.stableDecisions[i], p.nextDecisions[i]))
 	}
 	return changes
 }
 
-// planHost decides what should happen on a host, now or later.
-func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
-	c := change{host: h, reason: stable.Reason, selected: stable.Selected}
+// planNode decides what should happen on a node, now or later.
+func (p *planner) planNode(n *appNode, stable, next scheduler.Decision) change {
+	c := change{appNode: n, reason: stable.Reason, selected: stable.Selected}
 	if stable.Selected {
 		c.desiredRevision = p.stable.Version
 	} else if p.stable.ID == "" {
 		c.reason = next.Reason
 	}
 	rolling := p.next.State == api.RolloutRunning || p.next.PausedByRestore()
-	hasNewerRevision := h.hasApp() && max(h.revision, h.deployingRevision) > p.stable.Version
+	hasNewerRevision := n.hasApp() && max(n.revision, n.deployingRevision) > p.stable.Version
 	switch {
-	case h.orphan:
+	case n.orphan:
 		return c.reportOnly(api.PlacementBlocked, reasonOrphan)
 	case p.removing:
-		if c.reason = "the app is being removed"; h.hasApp() {
+		if c.reason = "the app is being removed"; n.hasApp() {
 			c.action, c.ready = api.PlacementRemove, true
 		}
 		return c
 	case p.stable.ID == "" && p.next.ID == "":
-		if c.reason = reasonUnmanaged; h.hasApp() {
+		if c.reason = reasonUnmanaged; n.hasApp() {
 			c.action, c.selected = api.PlacementKeep, true
 		}
-		if h.hasApp() && h.Availability == api.Draining {
+		if n.hasApp() && n.Availability == api.Draining {
 			return c.reportOnly(api.PlacementBlocked, "cannot be drained: "+reasonUnmanaged)
 		}
 		return c
@@ -153,13 +153,13 @@ func (p *planner) planHost(h *host, stable, next scheduler.Decision) change {
 		return c.reportOnly(api.PlacementBlocked, stable.Reason)
 	case stable.Selected:
 		return p.planCatchUp(c, stable)
-	case h.hasApp():
+	case n.hasApp():
 		return p.planEviction(c, stable, next)
 	}
 	return c
 }
 
-// deferToRollout returns a report-only change for a host that only the latest
+// deferToRollout returns a report-only change for a node that only the latest
 // rollout may update.
 func (p *planner) deferToRollout(c change, next scheduler.Decision) change {
 	c.selected, c.desiredRevision = true, p.next.Version
@@ -175,29 +175,31 @@ func (p *planner) deferToRollout(c change, next scheduler.Decision) change {
 	return c.reportOnly(api.PlacementUpdate, reason)
 }
 
-// behind reports whether h has a revision older than the stable one.
-func (p *planner) behind(h *host) bool { return h.deploymentID != "" && h.revision < p.stable.Version }
+// behind reports whether n has a revision older than the stable one.
+func (p *planner) behind(n *appNode) bool {
+	return n.deploymentID != "" && n.revision < p.stable.Version
+}
 
-// outdated reports whether h needs a deploy of the stable revision. A newer
+// outdated reports whether n needs a deploy of the stable revision. A newer
 // revision is replaced only if it was rolled back.
-func (p *planner) outdated(h *host) bool {
-	if h.revision != p.stable.Version {
-		return h.revision < p.stable.Version || p.rollbackReverts(p.stable.RollbackOf, h.revision)
+func (p *planner) outdated(n *appNode) bool {
+	if n.revision != p.stable.Version {
+		return n.revision < p.stable.Version || p.rollbackReverts(p.stable.RollbackOf, n.revision)
 	}
-	if h.adopted { // its node_env values are unknown
+	if n.adopted { // its node_env values are unknown
 		return false
 	}
 	var have map[string]string
-	want, err := p.stable.revision.Redacted.NodeValues(h.ID, h.Name, h.Labels)
+	want, err := p.stable.revision.Redacted.ResolveNodeEnv(n.ID, n.Name, n.Labels)
 	return err == nil && len(want) > 0 &&
-		(json.Unmarshal([]byte(h.nodeValues), &have) != nil || !maps.Equal(have, want))
+		(json.Unmarshal([]byte(n.nodeValues), &have) != nil || !maps.Equal(have, want))
 }
 
-// planCatchUp plans a deploy of the stable revision to a selected host, if the
-// host needs one.
+// planCatchUp plans a deploy of the stable revision to a selected node, if the
+// node needs one.
 func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	switch {
-	case !p.outdated(c.host):
+	case !p.outdated(c.appNode):
 		return c.reportOnly(api.PlacementKeep, stable.Reason)
 	case c.deploymentID == "":
 		c.action = api.PlacementAdd
@@ -221,7 +223,7 @@ func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	case c.failures > 0 && p.now.Before(retryAt):
 		return c.notReady(fmt.Sprintf("revision %d failed; retrying at %s",
 			c.desiredRevision, retryAt.UTC().Format(time.RFC3339)))
-	case c.failures == 0 && p.behind(c.host) && len(p.failed) >= max(p.stable.Policy.MaxFailures, 1):
+	case c.failures == 0 && p.behind(c.appNode) && len(p.failed) >= max(p.stable.Policy.MaxFailures, 1):
 		// This limit does not apply to nodes without the app, because a failure there breaks
 		// nothing, and the deploy may be an urgent failover.
 		return c.notReady(fmt.Sprintf("waiting for revision %d to succeed on %s (max_failures is %d)",
@@ -231,7 +233,7 @@ func (p *planner) planCatchUp(c change, stable scheduler.Decision) change {
 	return c
 }
 
-// planEviction plans for a host that has the app but is not selected.
+// planEviction plans for a node that has the app but is not selected.
 func (p *planner) planEviction(c change, stable, next scheduler.Decision) change {
 	switch {
 	case p.stable.ID == "" && (next.Matches || c.revision != p.next.Version):
@@ -288,20 +290,20 @@ func (p *planner) checkPreconditions(c change) change {
 	return c
 }
 
-// initialMember returns the state that a host has in t's rollout before the host's
+// initialMember returns the state that a node has in t's rollout before the node's
 // update has begun.
-func (t target) initialMember(h host, d scheduler.Decision, replaceOrphan bool) rollout.Member {
-	m := rollout.Member{NodeID: h.ID, State: api.RolloutNodeSkipped}
+func (t target) initialMember(n appNode, d scheduler.Decision, replaceOrphan bool) rollout.Member {
+	m := rollout.Member{NodeID: n.ID, State: api.RolloutNodeSkipped}
 	switch {
 	case !d.Eligible:
 		m.Message = d.Reason
-	case h.orphan && !replaceOrphan:
+	case n.orphan && !replaceOrphan:
 		m.Message = reasonOrphan
-	case h.hostAccess && !t.Admin:
+	case n.hostAccess && !t.Admin:
 		m.Message = reasonHostAccess
-	case h.unreported && !t.userInitiated():
+	case n.unreported && !t.userInitiated():
 		m.State, m.Message = api.RolloutNodeOffline, reasonUnreported
-	case !h.Online && t.Placement.Node == "":
+	case !n.Online && t.Placement.Node == "":
 		m.State = api.RolloutNodeOffline
 	default:
 		m.State = api.RolloutNodePending
@@ -319,15 +321,15 @@ func (p *planner) planMembers(members map[string]rollout.Member) (changes []memb
 		return nil
 	}
 	gone := maps.Clone(members)
-	for i, h := range p.hosts {
-		old, known := members[h.ID]
-		delete(gone, h.ID)
+	for i, n := range p.nodes {
+		old, known := members[n.ID]
+		delete(gone, n.ID)
 		next := old
 		switch {
 		case old.State == api.RolloutNodeSucceeded || old.State == api.RolloutNodeFailed:
 		case old.TaskID == "":
-			next = p.next.initialMember(h, p.nextDecisions[i], known && p.next.userInitiated())
-		case h.Online || p.next.Placement.Node != "":
+			next = p.next.initialMember(n, p.nextDecisions[i], known && p.next.userInitiated())
+		case n.Online || p.next.Placement.Node != "":
 			next.State = api.RolloutNodeUpdating
 		default:
 			next.State = api.RolloutNodeOffline
@@ -348,8 +350,8 @@ func notSelected(nodeID string) rollout.Member {
 	return rollout.Member{NodeID: nodeID, State: api.RolloutNodeSkipped, Message: "no longer selected"}
 }
 
-// planDeployCancellations returns the hosts whose unacked deploy should be canceled.
-func (p *planner) planDeployCancellations() (hosts []host) {
+// planDeployCancellations returns the nodes whose unacked deploy should be canceled.
+func (p *planner) planDeployCancellations() (nodes []appNode) {
 	latest := p.next
 	if latest.ID == "" {
 		latest = p.stable
@@ -357,16 +359,16 @@ func (p *planner) planDeployCancellations() (hosts []host) {
 	if latest.ID == "" || p.fleetPaused && latest.Restored && latest.State != api.RolloutCanceled {
 		return nil
 	}
-	for _, h := range p.hosts {
-		canceled := latest.State == api.RolloutCanceled && h.deployingRevision == latest.Version
-		if h.unacked && (canceled || !h.Online && latest.Placement.Node != h.ID) {
-			hosts = append(hosts, h)
+	for _, n := range p.nodes {
+		canceled := latest.State == api.RolloutCanceled && n.deployingRevision == latest.Version
+		if n.unacked && (canceled || !n.Online && latest.Placement.Node != n.ID) {
+			nodes = append(nodes, n)
 		}
 	}
-	return hosts
+	return nodes
 }
 
-// describeDrift summarizes how the hosts differ from the stable placement.
+// describeDrift summarizes how the nodes differ from the stable placement.
 func (p *planner) describeDrift(changes []change) (drift string) {
 	if p.stable.ID == "" || p.next.Open() || p.stopped {
 		return ""

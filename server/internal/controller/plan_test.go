@@ -19,12 +19,12 @@ func TestPlan(t *testing.T) {
 			requirements: api.Requirements{Tier: api.TierDeploy},
 		}
 	}
-	type edit func(*desired, *host)
+	type edit func(*desired, *appNode)
 	next := func(state api.RolloutState, labels api.Labels) edit {
-		return func(d *desired, _ *host) { d.next = rolloutOf(3, state, labels) }
+		return func(d *desired, _ *appNode) { d.next = rolloutOf(3, state, labels) }
 	}
 	failed := func(times int, ago time.Duration) edit {
-		return func(_ *desired, h *host) { h.failures, h.failedAt = times, now.Add(-ago) }
+		return func(_ *desired, n *appNode) { n.failures, n.failedAt = times, now.Add(-ago) }
 	}
 	// Each case plans for one node, after revision 2 has been rolled out to site a.
 	for _, tt := range []struct {
@@ -39,39 +39,39 @@ func TestPlan(t *testing.T) {
 		{"late joiner", siteA, 0, nil, "add now"},
 		{"behind", siteA, 1, nil, "update now"},
 		{"relabeled", siteB, 2, nil, "remove now"},
-		{"offline", siteA, 1, func(_ *desired, h *host) { h.Online = false }, "update"},
-		{"ineligible", siteA, 2, func(_ *desired, h *host) { h.Tier = new(0) }, "keep"},
-		{"ineligible and behind", siteA, 1, func(_ *desired, h *host) { h.Tier = new(0) }, "update"},
-		{"removal not permitted", siteB, 2, func(_ *desired, h *host) { h.Tier = new(0) }, "blocked"},
-		{"cordoned", siteA, 1, func(_ *desired, h *host) { h.Availability = api.Cordoned }, "update now"},
-		{"last copy drained", siteA, 2, func(_ *desired, h *host) { h.Availability = api.Draining }, "blocked"},
-		{"stopped on the node", siteA, 1, func(_ *desired, h *host) { h.stopped = true }, "update"},
-		{"state unknown", siteA, 1, func(_ *desired, h *host) { h.state = api.DeploymentUnknown }, "update"},
-		{"command in progress", siteB, 2, func(_ *desired, h *host) { h.commandPending = true }, "remove"},
-		{"operation being queued", siteA, 1, func(d *desired, _ *host) { d.operationPending = true }, "update"},
-		{"orphan", siteA, 0, func(_ *desired, h *host) { h.orphan = true }, "blocked"},
-		{"adopted elsewhere", siteB, 2, func(_ *desired, h *host) { h.adoptedAfterStable = true }, "blocked"},
+		{"offline", siteA, 1, func(_ *desired, n *appNode) { n.Online = false }, "update"},
+		{"ineligible", siteA, 2, func(_ *desired, n *appNode) { n.Tier = new(0) }, "keep"},
+		{"ineligible and behind", siteA, 1, func(_ *desired, n *appNode) { n.Tier = new(0) }, "update"},
+		{"removal not permitted", siteB, 2, func(_ *desired, n *appNode) { n.Tier = new(0) }, "blocked"},
+		{"cordoned", siteA, 1, func(_ *desired, n *appNode) { n.Availability = api.Cordoned }, "update now"},
+		{"last copy drained", siteA, 2, func(_ *desired, n *appNode) { n.Availability = api.Draining }, "blocked"},
+		{"stopped on the node", siteA, 1, func(_ *desired, n *appNode) { n.stopped = true }, "update"},
+		{"state unknown", siteA, 1, func(_ *desired, n *appNode) { n.state = api.DeploymentUnknown }, "update"},
+		{"command in progress", siteB, 2, func(_ *desired, n *appNode) { n.commandPending = true }, "remove"},
+		{"operation being queued", siteA, 1, func(d *desired, _ *appNode) { d.operationPending = true }, "update"},
+		{"orphan", siteA, 0, func(_ *desired, n *appNode) { n.orphan = true }, "blocked"},
+		{"adopted elsewhere", siteB, 2, func(_ *desired, n *appNode) { n.adoptedAfterStable = true }, "blocked"},
 		{"backing off", siteA, 1, failed(3, 19*time.Minute), "update"},
 		{"backoff over", siteA, 1, failed(3, 20*time.Minute), "update now"},
 		{"backoff is capped", siteA, 1, failed(99, maxRetryDelay), "update now"},
 		{"rollout running", siteA, 0, next(api.RolloutRunning, siteA), "add"},
 		{"rollout paused", siteA, 0, next(api.RolloutPaused, siteA), "add now"},
 		{"updated before a cancel", siteA, 3, next(api.RolloutCanceled, siteA), "keep"},
-		{"rolled back", siteA, 3, func(d *desired, _ *host) { d.stable.RollbackOf = 3 }, "update now"},
+		{"rolled back", siteA, 3, func(d *desired, _ *appNode) { d.stable.RollbackOf = 3 }, "update now"},
 		{"old site during a move", siteA, 2, next(api.RolloutRunning, siteB), "keep"},
 		{"new site after a cancel", siteB, 3, next(api.RolloutCanceled, siteB), "keep"},
 		{"new site after a failure", siteB, 0, next(api.RolloutFailed, siteB), ""},
-		{"no rollout on record", siteB, 2, func(d *desired, _ *host) { d.stable = target{} }, "keep"},
+		{"no rollout on record", siteB, 2, func(d *desired, _ *appNode) { d.stable = target{} }, "keep"},
 	} {
 		d := desired{stable: rolloutOf(2, api.RolloutCompleted, siteA), now: now}
-		h := host{Node: scheduler.Node{ID: "n", Labels: tt.labels, Online: true}}
+		n := appNode{Node: scheduler.Node{ID: "n", Labels: tt.labels, Online: true}}
 		if tt.revision > 0 {
-			h.observed = observed{deploymentID: "dep", revision: tt.revision, state: api.DeploymentRunning}
+			n.observed = observed{deploymentID: "dep", revision: tt.revision, state: api.DeploymentRunning}
 		}
 		if tt.edit != nil {
-			tt.edit(&d, &h)
+			tt.edit(&d, &n)
 		}
-		c := newPlanner(d, []host{h}).plan()[0]
+		c := newPlanner(d, []appNode{n}).plan()[0]
 		got := string(c.action)
 		if c.ready {
 			got += " now"

@@ -17,10 +17,10 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/upgrade"
 )
 
-// PauseAfterRestore prepares a restored database, whose desired state may be out of
-// date and must be reviewed by an operator. It also marks every active machine as
-// unreported, which means that it has not reported its apps since the restore. Call it
-// together with [fleetpause.Set].
+// PauseAfterRestore marks the desired state in a restored database as possibly out of
+// date, so that the controller does not act on it until an operator has reviewed it. It
+// also marks every active machine as unreported, which means that the machine has not
+// reported its apps since the restore. Call it together with [fleetpause.Set].
 func PauseAfterRestore(tx *store.Tx) error {
 	_, err := tx.Exec(`
 		INSERT INTO unreported_nodes (node_id, restored_at) SELECT id, $1 FROM nodes WHERE `+node.IsActiveMachine+`

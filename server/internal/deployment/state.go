@@ -19,7 +19,7 @@ import (
 // Create stores a deployment of r in the waiting state. It uses the ID, NodeID,
 // CommandID and Images of d, and overwrites any earlier deployment with the same ID.
 // nodeValues holds the node's ID, name and labels that the app receives as
-// environment variables; see [api.AppSpec.NodeValues].
+// environment variables; see [api.AppSpec.ResolveNodeEnv].
 func Create(tx *store.Tx, r revision.Revision, d api.Deployment, nodeValues map[string]string) error {
 	desired := 0
 	for name, service := range r.Redacted.Services {

@@ -15,7 +15,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// hasFingerprint is a SQL condition that matches an encrypted file by its fingerprint,
+// hasFingerprint is an SQL condition that matches an encrypted file by its fingerprint,
 // the keyed hash of its plaintext. The redundant <> condition lets the database use a
 // partial index.
 const hasFingerprint = `fingerprint = $1 AND fingerprint <> ''`

@@ -352,7 +352,7 @@ func TestSSH(t *testing.T) {
 	f.wantFetchError(host.URL+"/"+f.host.Repo("empty").Name+".git", "", "the repository is empty")
 
 	// Only the known_hosts lines for this host are used, and storing the credential
-	// again keeps its SSH key.
+	// again retains its SSH key.
 	name := "[127.0.0.1]:" + host.URL[strings.LastIndex(host.URL, ":")+1:]
 	other := "other.example " + host.HostKey + "\n"
 	f.putCredential(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: other + name + " " + first.PublicKey})

@@ -197,8 +197,9 @@ func wildcardOf(host string) string {
 }
 
 // checkAccess returns [api.RouteConflict] unless the caller's token can access every
-// other app that serves r.Host, directly or through a wildcard. It skips the check
-// if r.App already owns the route. byHost maps each host to its claimed routes.
+// other app that serves r.Host or, if no app serves r.Host, the matching wildcard
+// host. It skips the check if r.App already owns the route. byHost maps each host to
+// its claimed routes.
 func checkAccess(ctx context.Context, r api.AppRoute, byHost map[string][]api.AppRoute) error {
 	existing := byHost[r.Host]
 	if slices.ContainsFunc(existing, func(e api.AppRoute) bool { return e.App == r.App && e.Path == r.Path }) {

@@ -44,8 +44,8 @@ func servesNode(param string) string {
 	return `(n.id = ` + param + ` OR n.id IN (SELECT gateway_id FROM gateway_nodes WHERE node_id = ` + param + `))`
 }
 
-// routedDeployment is an active deployment (as defined by [deployment.IsAssigned]) that
-// has routes.
+// routedDeployment is a deployment that has routes and is assigned to its node (see
+// [deployment.IsAssigned]).
 type routedDeployment struct {
 	nodeID, app, revisionID string
 	// routesID is the revision in which the app's routes last changed. Deployments

@@ -37,8 +37,8 @@ func eachMesh(t *testing.T, test func(*testing.T, *fixture)) {
 	})
 }
 
-// wantForwardedApps checks the apps for which gateway a may forward requests to nodes b and c.
-// Each argument is a space-separated list of app names.
+// wantForwardedApps checks the apps for which gateway a may forward requests to nodes
+// b and c. Each argument is a space-separated list of app names.
 func (f *fixture) wantForwardedApps(b, c string) {
 	f.t.Helper()
 	want := map[string][]string{}
@@ -106,7 +106,8 @@ func TestGatewayGetsTheRoutesOfItsNodes(t *testing.T) {
 			return errors.Join(err, otherErr)
 		}))
 		before = f.cursor(f.a)
-		f.wantContains("warnings", f.deployAndSucceed("news", "c", api.Route{Host: "news.localhost"}), "no gateway serves c")
+		f.wantContains("warnings", f.deployAndSucceed("news", "c", api.Route{Host: "news.localhost"}),
+			"no gateway serves c")
 		f.wantEqual("cursor after a deploy at another site", f.cursor(f.a), before)
 
 		f.wantNudge(f.a, func() { f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: "b"})) })

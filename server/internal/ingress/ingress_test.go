@@ -44,7 +44,8 @@ func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 		busy := &api.IngressHealth{Reason: api.IngressPortInUse, Message: "port 80 is in use"}
 		f.a.ReportIngress(t, api.IngressReport{Settings: ingressOn, Health: busy})
 		f.a.Heartbeat(t, api.HeartbeatRequest{Health: &api.Health{Ingress: busy}})
-		f.wantEqual("failed", f.getIngress(f.a), api.NodeIngress{Node: "a", Settings: ingressOn, Applied: true, Health: busy})
+		f.wantEqual("failed", f.getIngress(f.a),
+			api.NodeIngress{Node: "a", Settings: ingressOn, Applied: true, Health: busy})
 		c := servertest.Condition(t, f.Node(t, "a"), api.ConditionIngress)
 		f.wantContains("condition", c, "False PortInUse port 80 is in use")
 		f.wantEqual("conditions without ingress", len(f.Node(t, "b").Conditions), len(f.Node(t, "a").Conditions)-1)

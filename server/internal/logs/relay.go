@@ -187,8 +187,8 @@ func (r *relay) deliver(ctx context.Context, ids []string) error {
 	})
 }
 
-// decrypt returns the request in b. If b is corrupt, it returns a request that only
-// tells the reader that lines were lost.
+// decrypt returns the request in b. If b is corrupt, it returns a request that has
+// only a note that lines were lost.
 func (r *relay) decrypt(b batch) (req api.PostLogRequest) {
 	data, err := seal.Open(r.key, b.info(), b.sealed)
 	if err == nil {

@@ -132,7 +132,8 @@ func (f *fixture) tunnels(req api.ListMeshTunnelsRequest) api.Page[api.MeshTunne
 	return page
 }
 
-// queryJoined returns the sorted values of a query with one text column, joined by commas.
+// queryJoined returns the sorted values of a query with one text column, joined by
+// commas.
 func (f *fixture) queryJoined(query string, args ...any) string {
 	f.t.Helper()
 	var values []string

@@ -63,7 +63,8 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 		wantListed(3, 2)
 		failure := &api.MeshHealth{Reason: api.MeshUnavailable, Message: "cannot remove the interface"}
 		a.ReportMesh(t, func(r *api.MeshReport) { r.Health = failure })
-		f.wantEqual("not removed", f.getNodeMesh(a), api.NodeMesh{Node: "office", Presence: api.Online, Health: failure})
+		f.wantEqual("not removed", f.getNodeMesh(a),
+			api.NodeMesh{Node: "office", Presence: api.Online, Health: failure})
 		f.wantEqual("events", f.Count(t, `FROM events WHERE kind = 'mesh_failed'`), 1)
 		wantListed(3, 2)
 		a.ReportMesh(t, nil)

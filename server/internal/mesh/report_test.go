@@ -128,7 +128,8 @@ func TestEvents(t *testing.T) {
 		f.addMeshNode("office", memberSettings)
 		wantEvents := func(want string) {
 			t.Helper()
-			f.wantEqual("events", f.queryJoined(`SELECT kind || ': ' || message FROM events WHERE kind LIKE 'mesh%'`), want)
+			f.wantEqual("events",
+				f.queryJoined(`SELECT kind || ': ' || message FROM events WHERE kind LIKE 'mesh%'`), want)
 			f.Exec(t, `DELETE FROM events`)
 		}
 		wantEvents("mesh_configured: enabled, mesh_configured: enabled, mesh_configured: enabled as a gateway")
@@ -257,6 +258,7 @@ func TestListTunnels(t *testing.T) {
 		page, err := f.Mesh.ListNodes(f.ctx,
 			api.ListMeshNodesRequest{PageRequest: api.PageRequest{After: "edge", Limit: 1}})
 		f.must(page, err)
-		f.wantEqual("page of nodes", page, api.Page[api.NodeMesh]{Items: []api.NodeMesh{f.getNodeMesh(f.home)}, Next: "home"})
+		f.wantEqual("page of nodes", page,
+			api.Page[api.NodeMesh]{Items: []api.NodeMesh{f.getNodeMesh(f.home)}, Next: "home"})
 	})
 }

@@ -41,7 +41,7 @@ func TestDeployPushedImage(t *testing.T) {
 	})
 }
 
-func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
+func TestAppWithHostAccessRejectsImageTagPushedByNonAdmin(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		const tag = "beckon.internal/web:1"
 		ci, hostAccess := f.as(api.ScopeDeploy), api.ContainerOptions{Privileged: true}
@@ -72,7 +72,7 @@ func TestHostAccessNeedsTagFromAdmin(t *testing.T) {
 	})
 }
 
-func TestTagsOfHostAccessAppsNeedAdmin(t *testing.T) {
+func TestOnlyAdminCanOverwriteOrDeleteTagUsedByAppWithHostAccess(t *testing.T) {
 	eachDB(t, func(t *testing.T, f *fixture) {
 		const tag = "beckon.internal/web:1"
 		ci := f.as(api.ScopeDeploy)
@@ -204,7 +204,8 @@ func TestAutomaticRollbackOfBuiltApp(t *testing.T) {
 			t.Fatal("the second build has the image of the first")
 		}
 		try(f.Registry.Prune(f.ctx, api.PruneImagesRequest{All: true})).must(t)
-		other.Run(t, f.unfinishedCommandIDs(other)[0], api.Result{Status: api.OutcomeFailed, Error: "the container exited"})
+		other.Run(t, f.unfinishedCommandIDs(other)[0],
+			api.Result{Status: api.OutcomeFailed, Error: "the container exited"})
 		equal(t, "Reconcile()", f.Controller.Reconcile(f.ctx), nil)
 		equal(t, "canPull()", f.canPull(f.node, first.digest()), true)
 		equal(t, "image", f.runDeploy(f.node).image(), first.image())
@@ -242,7 +243,7 @@ func TestBuildOnNonBuilderCannotReadImagesOfOtherApps(t *testing.T) {
 	})
 }
 
-func TestWebhookCanUseOnlyImagesThatAppUses(t *testing.T) {
+func TestWebhookBuildCannotUseRegistryImagesNewToApp(t *testing.T) {
 	testenv.SkipUnlessFull(t)
 	eachDB(t, func(t *testing.T, f *fixture) {
 		for _, repository := range []string{"node", "redis", "payroll"} {
@@ -265,7 +266,7 @@ func TestWebhookCanUseOnlyImagesThatAppUses(t *testing.T) {
 		f.useBaseImage(private).must(t)
 		finish(id)
 
-		// Pruning must keep the current revision's build, even after many newer builds
+		// Pruning must retain the current revision's build, even after many newer builds
 		// that did not succeed.
 		for range 51 {
 			f.Clock.Advance(time.Second)

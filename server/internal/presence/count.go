@@ -130,9 +130,9 @@ func (t *Tracker) countLocked(c *Counter, n *countedNode, now time.Time) {
 	c.tally(n, 1)
 }
 
-// limitValidity lowers c.until to the next time at which heartbeat, which may be nil, starts
-// or stops counting as recent. If the clock was set back, a heartbeat can be so far
-// in the future that it is not recent yet.
+// limitValidity lowers c.until to the next time at which heartbeat, which may be nil,
+// starts or stops counting as recent. If the clock was set back, a heartbeat can be so
+// far in the future that it is not recent yet.
 func (c *Counter) limitValidity(heartbeat *time.Time, now time.Time) {
 	if heartbeat == nil {
 		return

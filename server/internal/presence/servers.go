@@ -11,8 +11,8 @@ const (
 	// serverTimeout is how long a server may go without appending a batch (a row) to
 	// the [statusLog] before it counts as stopped.
 	serverTimeout = 10 * time.Second
-	// minOutage is how long [Tracker.Flush] must fail or stall to count as a database
-	// outage.
+	// minOutage is how long [Tracker.FlushStatus] must fail or stall to count as a
+	// database outage.
 	minOutage = 5 * time.Second
 	// maxClockSkew is the largest expected difference between the servers' clocks.
 	maxClockSkew = 10 * time.Second

@@ -151,7 +151,7 @@ func (c *collector) sweepRepository(ctx context.Context, repo string, owned []st
 		return err
 	}
 	for other := range c.repos {
-		if strings.HasPrefix(other, repo+"/") { // keep nested repositories, such as shop/web in shop
+		if strings.HasPrefix(other, repo+"/") { // retain nested repositories, such as shop/web in shop
 			return c.remove(ctx, path.Join(repositoryDir(repo), tagsDir))
 		}
 	}

@@ -36,7 +36,8 @@ func TestPushAndPull(t *testing.T) {
 		t.Errorf("List() = %v, %v; want [1 2]", tags, err)
 	}
 	m, err := f.Registry.Resolve(t.Context(), "beckon.internal/shop/web:1", registry.Access{Apps: []string{"shop"}})
-	if err != nil || m.Digest != manifestDigest(index) || !slices.Equal(m.Platforms, []string{"linux/amd64", "linux/arm64"}) {
+	if err != nil || m.Digest != manifestDigest(index) ||
+		!slices.Equal(m.Platforms, []string{"linux/amd64", "linux/arm64"}) {
 		t.Errorf("Resolve() = %+v, %v; want the index with both platforms", m, err)
 	}
 	f.check(remote.Delete(f.ref("shop/web:1"), f.auth()))
@@ -88,7 +89,8 @@ func TestAuthorization(t *testing.T) {
 	shop.wantResponse(404, "BLOB_UNKNOWN", "GET", "/v2/shop/web/blobs/"+digestOf("secret"), "")
 	shop.wantResponse(404, "", "GET", "/v2/shop/manifests/"+manifestDigest(secret), "")
 	shop.wantResponse(400, "MANIFEST_BLOB_UNKNOWN", "PUT", "/v2/shop/manifests/2", string(must(secret.RawManifest())))
-	shop.wantResponse(400, "MANIFEST_BLOB_UNKNOWN", "PUT", "/v2/shop/manifests/2", string(must(newIndex(secret).RawManifest())))
+	shop.wantResponse(400, "MANIFEST_BLOB_UNKNOWN", "PUT", "/v2/shop/manifests/2",
+		string(must(newIndex(secret).RawManifest())))
 	_, err := f.Registry.Resolve(t.Context(), "payroll:1", registry.Access{Apps: []string{"shop"}})
 	servertest.WantCode(t, "another app's image", err, api.InsufficientScope)
 

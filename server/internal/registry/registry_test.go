@@ -55,7 +55,8 @@ func TestAppendUpload(t *testing.T) {
 func TestPutIndex(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
-	amd, arm := f.storeUntagged("shop.build", newImage("amd64", "a")), f.storeUntagged("shop.build", newImage("arm64", "b"))
+	amd := f.storeUntagged("shop.build", newImage("amd64", "a"))
+	arm := f.storeUntagged("shop.build", newImage("arm64", "b"))
 	index := must(f.Registry.PutIndex(t.Context(), "shop.build", []string{amd.Digest, arm.Digest}))
 	again := must(f.Registry.PutIndex(t.Context(), "shop.build", []string{arm.Digest, amd.Digest}))
 	if again.Digest != index.Digest {
@@ -87,10 +88,13 @@ func TestNodeReadsOnlyItsImages(t *testing.T) {
 		Store: f.Store, Storage: f.Config.RegistryStorage, Clock: f.Clock.Now, Log: f.Config.Log,
 		Consumers: []registry.Consumer{assignments{"a": {
 			api.InternalImage("shop", manifestDigest(index)), lost,
-			api.InternalImage("shop", manifestDigest(other)), "beckon.internal/payroll:1", "payroll@" + manifestDigest(other),
+			api.InternalImage("shop", manifestDigest(other)), "beckon.internal/payroll:1",
+			"payroll@" + manifestDigest(other),
 		}}},
 	})
-	for _, digest := range []string{manifestDigest(index), manifestDigest(image), must(image.ConfigName()).String(), digestOf("layer")} {
+	for _, digest := range []string{
+		manifestDigest(index), manifestDigest(image), must(image.ConfigName()).String(), digestOf("layer"),
+	} {
 		content, size, err := s.OpenForNode(t.Context(), "a", digest)
 		f.check(err)
 		if got := must(io.ReadAll(content)); digestOf(string(got)) != digest || int64(len(got)) != size {

@@ -66,7 +66,8 @@ func (s *Service) findManifest(ctx context.Context, name imageName) (*manifest, 
 }
 
 func notFound(name imageName) error {
-	return api.Errorf(api.NotFound, "image %s is not in the built-in registry; %s", name, missingImageHint(name.repository))
+	return api.Errorf(api.NotFound, "image %s is not in the built-in registry; %s", name,
+		missingImageHint(name.repository))
 }
 
 // missingImageHint describes how to replace a missing image of a repository.

@@ -51,7 +51,7 @@ func (f *filter) checkRequirements(n *Node) string {
 	if f.NeedsEncryptionKey && !n.HasEncryptionKey {
 		return "has no encryption key and cannot receive secrets; upgrade the agent"
 	}
-	if _, err := f.Spec.NodeValues(n.ID, n.Name, n.Labels); err != nil {
+	if _, err := f.Spec.ResolveNodeEnv(n.ID, n.Name, n.Labels); err != nil {
 		return api.AsError(err).Detail
 	}
 	return ""
@@ -85,7 +85,8 @@ func (f *filter) checkPlatform(n *Node) string {
 // platform or, if the service sets none, the node's architecture.
 func (f *filter) checkImages(n *Node) string {
 	if f.BuiltOn != "" && f.BuiltOn != n.ID {
-		return "the revision was built on another node that was not enabled as a builder; deploy again to rebuild it"
+		return "the image was built on a node that was not enabled as a builder, so it can run only on that node; " +
+			"deploy again to rebuild it"
 	}
 	for _, name := range f.services {
 		service, available := f.Spec.Services[name], f.ImagePlatforms[name]

@@ -254,7 +254,9 @@ func TestRelabelingNodeChangesItsSecrets(t *testing.T) {
 	servertest.EachDB(t, func(t *testing.T, f *servertest.Fleet) {
 		a, site := f.Join(t, "web"), api.Labels{"site": "a"}
 		for name, selector := range map[string]api.NodeSelector{"a": {Labels: site}, "b": {Nodes: []string{"web"}}} {
-			setSecret(t, f, api.SetSecretRequest{Secret: name, Values: map[string]string{"A": "1"}, NodeSelector: &selector})
+			setSecret(t, f, api.SetSecretRequest{
+				Secret: name, Values: map[string]string{"A": "1"}, NodeSelector: &selector,
+			})
 		}
 		check := func(req api.UpdateNodeRequest, want int) {
 			t.Helper()

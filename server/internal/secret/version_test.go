@@ -112,7 +112,8 @@ func TestRecreatedSetDoesNotReuseVersions(t *testing.T) {
 		_, err := f.Secrets.Delete(t.Context(), api.DeleteSecretRequest{Secret: "db", Force: true})
 		must(t, err)
 		wantStoredValues(t, f, 0)
-		if got := setSecret(t, f, api.SetSecretRequest{Secret: "db", AsUser: new("me")}); got.Version != 3 || !got.Created {
+		got := setSecret(t, f, api.SetSecretRequest{Secret: "db", AsUser: new("me")})
+		if got.Version != 3 || !got.Created {
 			t.Errorf("Set() = %+v, want a new set at version 3", got)
 		}
 		servertest.WantCode(t, "version 1", pin(t, f, "new", 1), api.SecretMissing)

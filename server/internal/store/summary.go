@@ -54,8 +54,8 @@ func NewSummary[S any](
 // Calls of use are serialized. The function must not retain the summary or do I/O.
 //
 // The cached summary is bypassed in a write transaction, and on a server that may
-// have missed another server's change. In those cases, Read passes use the result of
-// the load argument, which may omit what the caller does not need.
+// have missed another server's change. In those cases, Read calls use with the result
+// of the load argument, which may omit what the caller does not need.
 func (def *Summary[S]) Read(tx *Tx, load func(*Tx) (S, error), use func(S)) error {
 	c := tx.cache
 	if c == nil || c.bus.Sync(tx.ctx) != nil {

@@ -256,7 +256,8 @@ func (s *Service) Scan(ctx context.Context) (unknown []StoredCopy, missing []str
 		}
 		found, err := s.readManifest(ctx, name, size)
 		switch {
-		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt): // another fleet's copy, or a deleted one
+		case errors.Is(err, vault.ErrDecrypt), errors.Is(err, blob.ErrCorrupt):
+			// The copy belongs to another fleet or was deleted.
 		case err != nil: // for example, a lifecycle rule has archived it
 			skipped = fmt.Errorf("%w (%s): %w", ErrUnreadableManifest, name, err)
 		case found.ID == id && sizes[dataName(id)] == agechunk.CiphertextSize(found.manifest.SizeBytes):

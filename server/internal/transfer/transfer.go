@@ -85,7 +85,7 @@ type record struct {
 	ciphertextSHA256 string
 	hashState        hashState
 	metadata         string // base64
-	downloadedBy     string // ID of the operator token of the last audited download
+	downloadedBy     string // ID of the operator (token or user) of the last audited download
 	deleted          bool
 }
 

@@ -125,7 +125,8 @@ func (s *Service) Report(ctx context.Context, report api.UpgradeReport) (api.Upg
 			return nil
 		}
 		if !req.delivered { // a server restore cleared the flag
-			if _, err := tx.Exec(`UPDATE node_upgrades SET delivered = TRUE`+whereUnchanged, req.whereArgs()...); err != nil {
+			if _, err := tx.Exec(`UPDATE node_upgrades SET delivered = TRUE`+whereUnchanged,
+				req.whereArgs()...); err != nil {
 				return fmt.Errorf("update upgrade request: %w", err)
 			}
 			req.delivered = true

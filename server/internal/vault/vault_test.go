@@ -268,7 +268,8 @@ func TestDataKeySurvivesRekeyAndIsPerFleet(t *testing.T) {
 
 func secretKey(b byte) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{b}, 32)) }
 
-// newTwoServerFixtures returns two servers' vaults, each with its own copy of the secret key.
+// newTwoServerFixtures returns two servers' vaults, each with its own copy of the
+// secret key.
 func newTwoServerFixtures(t *testing.T) (a, b *fixture) {
 	t.Parallel()
 	st := storetest.Open(t, storetest.MigratedPostgres(t), time.Now)

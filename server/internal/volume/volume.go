@@ -108,7 +108,8 @@ func Delete(tx *store.Tx, nodeID, appName, key string) error {
 	return err
 }
 
-// MarkUnused records that an app was removed from a node and its volumes were kept.
+// MarkUnused records that an app was removed from a node and its volumes were
+// retained.
 func MarkUnused(tx *store.Tx, nodeID, appName string) error {
 	_, err := tx.Exec(`UPDATE volumes SET in_use = FALSE WHERE node_id = $1 AND app = $2`,
 		nodeID, appName)

@@ -101,7 +101,8 @@ func TestDeliveriesFromEachGitProvider(t *testing.T) {
 		f := newFixture(t, fleet)
 		body := pushEventBody("team/shop", "refs/heads/main", "1")
 		f.wantDelivery("started", body, githubHeaders("push", body)...)
-		f.wantDelivery("ignored: this push was already", body, append(githubHeaders("push", body), "X-GitHub-Delivery", "new")...)
+		f.wantDelivery("ignored: this push was already", body,
+			append(githubHeaders("push", body), "X-GitHub-Delivery", "new")...)
 		form := "payload=" + url.QueryEscape(pushEventBody("team/shop", "refs/heads/main", "2"))
 		f.wantDelivery("started", form, githubHeaders("push", form)...)
 		for _, host := range []string{"Gitea", "Forgejo"} {

@@ -259,10 +259,10 @@ func newBaseServices(cfg Config) *Services {
 	s.Access = access.New(st, hub, authority, cfg.Clock)
 	s.Secrets = secret.New(st, hub, authority, cfg.Vault, app.Consumers{}, cfg.Clock)
 	s.Files = file.New(st, cfg.Blobs, cfg.Vault, cfg.MaxFileSize,
-		file.AllConsumers{app.Consumers{}, build.Consumers{}}, cfg.Log)
+		file.AllConsumers{app.Consumers{}, build.ArtifactUsage{}}, cfg.Log)
 	s.Registry = registry.New(registry.Config{
 		Store: st, Storage: cfg.RegistryStorage, Clock: cfg.Clock, Log: cfg.Log,
-		Consumers: []registry.Consumer{app.Consumers{}, build.Consumers{}},
+		Consumers: []registry.Consumer{app.Consumers{}, build.ArtifactUsage{}},
 	})
 	s.Releases = release.New(release.Config{
 		Store: st, Blobs: cfg.Blobs, Log: cfg.Log, Version: cfg.Version, BundleDirs: cfg.AgentBinaryDirs,

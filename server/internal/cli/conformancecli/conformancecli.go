@@ -43,7 +43,8 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 			&urfave.StringFlag{
 				Name:  "profile",
 				Value: string(conformance.Core),
-				Usage: "`PROFILE` to test: core (identity, heartbeats and commands) or full (all protocol rules)",
+				Usage: "Test the rules in `PROFILE`: core (identity, heartbeats and commands) " +
+					"or full (all protocol rules)",
 			},
 			&urfave.StringSliceFlag{
 				Name:  "section",
@@ -52,8 +53,8 @@ and BECKON_AGENT_STATE set. See PROTOCOL.md, "Conformance".`,
 			&urfave.DurationFlag{
 				Name:  "timeout",
 				Value: time.Minute,
-				Usage: "Fail a rule whose test takes longer than `DURATION` plus 37.5s; the extra " +
-					"time lets a test wait for an idle event stream to time out",
+				Usage: "Allow `DURATION` for the test of each rule; every test also gets an extra 37.5s, " +
+					"because some must wait that long for an idle event stream to time out",
 			},
 			cmdline.OutputFlag(),
 		}, apiclient.Flags()...),

@@ -32,7 +32,9 @@ export function startEditor(form) {
     const name = form.elements.app;
     if (!name.readOnly) name.defaultValue = input.value.match(/^name: *["']?([a-z0-9-]+)["']? *$/m)?.[1] ?? "";
   });
-  form.addEventListener("feedback", drawGutter);
+  // forms.js dispatches "feedback-shown" after it displays the server's response, such
+  // as validation errors, in the form. Redraw to mark the lines that have errors.
+  form.addEventListener("feedback-shown", drawGutter);
   form.addEventListener("saved", () => (savedText = input.value));
   addEventListener("beforeunload", (event) => {
     if (input.value !== savedText) event.preventDefault();

@@ -127,7 +127,7 @@ function showFeedback(form, nodes) {
   if (!form.isConnected) return toast(feedback.textContent); // the dialog was closed
   if ($("[data-preview]", feedback)) feedback.focus({ preventScroll: true });
   feedback.scrollIntoView({ block: "nearest" });
-  form.dispatchEvent(new Event("feedback"));
+  form.dispatchEvent(new Event("feedback-shown"));
 }
 
 on("change", ".filters select", (select) => select.form.requestSubmit());
