@@ -15,7 +15,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/admission"
-	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
 // flood fills client's concurrency slots and its queue, so that its next request is
@@ -57,7 +56,6 @@ func TestOverloadShedsOnlyTheFloodingClient(t *testing.T) {
 	s := startServer(t, Config{
 		AllowSigned: true, Clock: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) },
 	})
-	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	limiters := s.svc.Limiters
 	id, certificate := s.join("noisy")
 	_, otherCertificate := s.join("quiet")

@@ -9,12 +9,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/engine"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
-	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/registry"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
@@ -57,7 +55,6 @@ func (m *mutationChecker) checkRegistryRoutes() {
 func TestGetBlobInSignedMode(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
-	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second)) // see TestSignedRequests
 	_, assigned := s.join("assigned")
 	_, other := s.join("other")
 	digest := s.pushImage("shop").Header.Get("Docker-Content-Digest")

@@ -9,12 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/e2e/harness/releasetest"
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
-	"github.com/beckon-fleet/beckon/server/internal/auth"
 )
 
 // addBinary uploads an agent binary and returns the path from which to download it.
@@ -28,7 +26,6 @@ func (s *testServer) addBinary(binary []byte) string {
 func TestOnlyAgentBinariesArePublic(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
-	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	_, certificate := s.join("web")
 	binary := releasetest.Binary("1.0.0", "amd64")
 	path, anonymous := s.addBinary(binary), s.client(false, nil)

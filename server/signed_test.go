@@ -14,7 +14,6 @@ import (
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/seal"
-	"github.com/beckon-fleet/beckon/server/internal/auth"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
 )
 
@@ -36,7 +35,10 @@ func (s *testServer) sign(certificate *tls.Certificate, method, target, body str
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
-	if err := seal.SignRequest(r, certificate.PrivateKey.(ed25519.PrivateKey), time.Now()); err != nil {
+	// A signature's time is rounded down to a second, and the server rejects signatures
+	// from before it started. Add a second so that a new server accepts this one.
+	created := time.Now().Add(time.Second)
+	if err := seal.SignRequest(r, certificate.PrivateKey.(ed25519.PrivateKey), created); err != nil {
 		s.t.Fatal(err)
 	}
 	return capturedRequest{method, target, body, r.Header}
@@ -62,9 +64,6 @@ func (s *testServer) sendCaptured(client *http.Client, req capturedRequest) (got
 // signed exactly when the request's signature is authentic.
 func TestSignedRequests(t *testing.T) {
 	s := startServer(t, Config{AllowSigned: true})
-	// Signatures have one-second resolution. Round the start time down, or
-	// requests signed during the first second would appear to predate it.
-	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	id, certificate := s.join("one")
 	noCertClient := s.client(true, nil)
 	expect := func(what string, req capturedRequest, status int, code api.Code, wantSigned bool) response {

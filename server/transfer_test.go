@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/api/client"
@@ -178,7 +177,6 @@ func TestOperatorTransfersSurviveLostResponses(t *testing.T) {
 func TestSignedUploadCannotBeAltered(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
-	s.svc.ReplayCache = auth.NewReplayCache(s.store, s.startedAt().Truncate(time.Second))
 	nodeID, certificate := s.join("one")
 	proxy, u := s.client(false, nil), s.expectUpload(transfer.Copy, nodeID)
 	path, _ := api.PutUploadChunk.Encode(api.PutTransferRequest{ID: u.TransferID})
