@@ -48,7 +48,7 @@ func TestPagePermissions(t *testing.T) {
 			}
 		}
 		for rank, scope := range scopes {
-			check(string(scope), rank)
+			check(string(scope)+"-unlimited", rank)
 			if scope != api.ScopeAdmin {
 				check(string(scope)+"-limited", rank, "shop")
 			}
