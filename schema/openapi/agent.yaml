@@ -5566,8 +5566,9 @@ components:
           description: State of the WireGuard mesh. Omitted unless the mesh is enabled.
         isolation_error:
           type: string
-          description: Why the node cannot isolate networks from each other, and therefore
-            does not offer managed databases. Truncated to 4 KiB.
+          description: Why the node does not offer managed databases, for example
+            because they are disabled or its network isolation check failed. Truncated
+            to 4 KiB.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.

@@ -3138,8 +3138,8 @@ paths:
       operationId: ListDifferences
       tags:
         - fleet
-      summary: Lists where the nodes differ from the server's desired state, and the
-        action that the server will take for each difference
+      summary: Lists the actions that the server plans for the nodes that differ from
+        their desired state, as shown by "beckon fleet diff"
       security:
         - operatorToken:
             - read
@@ -14824,10 +14824,10 @@ components:
           maximum: 60
           description: 'Seconds to hold the test stream open. Default: 20.'
     Difference:
-      description: Difference is something on a node that is not in its desired state,
-        usually an app. If the app field is empty, the difference concerns a database,
-        the agent's version, the mesh, the resources collected from a Kubernetes cluster
-        or, if none of these, the node's ingress settings.
+      description: |-
+        Difference is the planned action for something on a node, usually an app, that is not in its desired state. It is a row of "beckon fleet diff", not a diff between two revisions.
+
+        If the app field is empty, the difference concerns a database, the agent's version, the mesh, the resources collected from a Kubernetes cluster or, if none of these, the node's ingress settings.
       type: object
       required:
         - node_id
@@ -15627,8 +15627,9 @@ components:
           description: State of the WireGuard mesh. Omitted unless the mesh is enabled.
         isolation_error:
           type: string
-          description: Why the node cannot isolate networks from each other, and therefore
-            does not offer managed databases. Truncated to 4 KiB.
+          description: Why the node does not offer managed databases, for example
+            because they are disabled or its network isolation check failed. Truncated
+            to 4 KiB.
     HealthCheck:
       description: HealthCheck is a command that the engine runs in the container.
         Omitted fields are inherited from the image.
