@@ -81,8 +81,9 @@ const (
 	DefaultNodeJSImage  = "node:lts"            // see [StaticSettings.NodeJSImage]
 	DefaultServerImage  = "nginx:stable-alpine" // see [StaticSettings.ServerImage]
 	DefaultBuilderImage = "heroku/builder:24"   // see [BuildSettings.BuilderImage]
-	// DefaultBuildPort is the port of a static site or buildpacks app whose service
-	// neither routes nor publishes one.
+	// DefaultBuildPort is the port that a static site or buildpacks app listens on by
+	// default. A route's port, a published TCP port or the PORT environment variable
+	// in the service's spec overrides it.
 	DefaultBuildPort    = 8080
 	DefaultBuildTimeout = 30 * time.Minute // see [BuildSpec.TimeoutS]
 	MaxBuildTimeout     = 4 * time.Hour    // see [BuildSpec.TimeoutS]

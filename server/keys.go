@@ -35,7 +35,7 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 			"restore a backup with `beckon restore --replace`, or use an empty data directory for a new fleet", cfg.DataDir)
 	}
 	openVault := vault.Open
-	if cfg.Storage != "" && st.Bus().Shared() {
+	if cfg.Storage != "" && st.Bus().MultiServer() {
 		openVault = vault.OpenShared
 	}
 	v, err := openVault(ctx, st, cfg.SecretKeyFile)

@@ -23,7 +23,7 @@ func TestEveryMutatingRouteIsAudited(t *testing.T) {
 	t.Parallel()
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		m := &mutationChecker{startServer(t, Config{Database: url}), map[string]bool{}}
-		if !m.store.Bus().Shared() {
+		if !m.store.Bus().MultiServer() {
 			m.requireResponseInCommit()
 		}
 		m.checkEnrollmentRoutes()

@@ -28,7 +28,7 @@ func flood(t *testing.T, l *admission.Limiter, client string) (stop func()) {
 			for ctx.Err() == nil {
 				if slot, err := l.Acquire(ctx, client); err == nil {
 					<-ctx.Done()
-					admission.Release(slot)
+					admission.ReleaseSlot(slot)
 				}
 			}
 		})

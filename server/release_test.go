@@ -33,9 +33,11 @@ func TestOnlyAgentBinariesArePublic(t *testing.T) {
 	if got := s.send(anonymous, "GET", s.agentURL+path, "", nil); got.StatusCode != 200 || !bytes.Equal(got.body, binary) {
 		t.Errorf("GET = %s %q, want the binary", got.Status, got.body)
 	}
-	outdated := http.Header{"Range": {"bytes=1-3"}, api.HeaderProtocol: {"0"}}
+	// An agent whose protocol version is no longer supported must still be able to
+	// download a binary, so that it can upgrade.
+	oldAgent := http.Header{"Range": {"bytes=1-3"}, api.HeaderProtocol: {"0"}}
 	signed, _ := s.sendCaptured(anonymous, s.sign(certificate, "GET", path, "", "Range", "bytes=1-3"))
-	for _, got := range []response{signed, s.send(s.client(true, certificate), "GET", s.agentURL+path, "", outdated)} {
+	for _, got := range []response{signed, s.send(s.client(true, certificate), "GET", s.agentURL+path, "", oldAgent)} {
 		if got.StatusCode != http.StatusPartialContent || string(got.body) != "ELF" {
 			t.Errorf("GET with %v = %s %q, want a range", got.Request.Header, got.Status, got.body)
 		}

@@ -38,7 +38,7 @@ func (s *Server) drain() time.Duration {
 // closeWhenDraining asks the clients of a draining server to reconnect, which takes
 // them to another server. With HTTP/2, the header causes a GOAWAY.
 func (s *Server) closeWhenDraining(next http.Handler) http.Handler {
-	if !s.store.Bus().Shared() {
+	if !s.store.Bus().MultiServer() {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

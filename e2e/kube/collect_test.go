@@ -14,7 +14,7 @@ import (
 
 // The benchmark in e2e/bench measures the memory for 20,000 pods.
 func TestManyPodsAreListedInPages(t *testing.T) {
-	f := newFixture(t, withTestAPI, withInterception)
+	f := newFixture(t, skipOnRealCluster, withInterception)
 	f.kube.API.AddPods(f.shop, 1100)
 	f.kube.API.SetStreamingLists(false)
 	// The first list cannot be completed, because its continue token expires.
@@ -58,7 +58,7 @@ func (f *fixture) countPodRequests(verb string) (n int) {
 }
 
 func TestWatchResumesAndExpires(t *testing.T) {
-	f := newFixture(t, withTestAPI)
+	f := newFixture(t, skipOnRealCluster)
 	f.joinAndSync()
 	f.expectDeltas(fullScope)
 	snapshotAt, lists := *f.cluster().Inventory.SnapshotAt, f.countPodRequests("list")
@@ -112,7 +112,7 @@ func (f *fixture) waitForFailure() (message string) {
 }
 
 func TestForbiddenCollectorRecovers(t *testing.T) {
-	f := newFixture(t, withTestAPI)
+	f := newFixture(t, skipOnRealCluster)
 	f.install()
 	name := "beckon:" + f.release.KubeNamespace + ":" + f.release.Name
 	role := f.kube.API.Get("ClusterRole", "", name)
@@ -142,7 +142,7 @@ func TestForbiddenCollectorRecovers(t *testing.T) {
 }
 
 func TestServiceAccountTokenRotation(t *testing.T) {
-	f := newFixture(t, withTestAPI)
+	f := newFixture(t, skipOnRealCluster)
 	f.joinAndSync()
 	before := f.reportedInventory()
 
@@ -158,7 +158,7 @@ func TestServiceAccountTokenRotation(t *testing.T) {
 }
 
 func TestAPIServerOutage(t *testing.T) {
-	f := newFixture(t, withTestAPI)
+	f := newFixture(t, skipOnRealCluster)
 	f.joinAndSync()
 	before := f.reportedInventory()
 

@@ -42,7 +42,7 @@ var fullScope = api.InventoryScope{Tier: api.KubeTierWorkloads}
 // A fixture is a running server and a Kubernetes cluster with one object of each kind.
 type fixture struct {
 	t       *testing.T
-	server  *testfleet.Fleet
+	server  *testfleet.Fleet // runs the Beckon server, or two with withTwoServers
 	kube    *kube.Cluster
 	shop    string        // the namespace of the objects
 	release *kube.Release // set by install
@@ -53,7 +53,8 @@ type fixture struct {
 	interceptor *mitmproxy.Proxy    // set by withInterception
 }
 
-// newFixture returns a fixture for a full-level test, which runs in parallel.
+// newFixture returns a fixture for a slow test that runs only in make test-full. It
+// marks the test as parallel.
 func newFixture(t *testing.T, options ...func(*fixture)) *fixture {
 	t.Helper()
 	testenv.SkipUnlessFull(t)
@@ -87,8 +88,9 @@ func startFixture(t *testing.T, options ...func(*fixture)) *fixture {
 	return f
 }
 
-// withTestAPI is for tests that inject faults into the API server or fill it with pods.
-func withTestAPI(f *fixture) {
+// skipOnRealCluster skips the test if BECKON_TEST_KUBECONFIG selects a real cluster. Use
+// it for tests that inject faults into the Kubernetes API server or fill it with pods.
+func skipOnRealCluster(f *fixture) {
 	if f.kube.API == nil {
 		f.t.Skip("needs to control the API server: unset BECKON_TEST_KUBECONFIG")
 	}

@@ -56,7 +56,7 @@ func TestRelay(t *testing.T) {
 // the server only through a relay.
 type relaySite struct {
 	*host
-	server   *testfleet.Fleet
+	server   *testfleet.Fleet // runs the Beckon server
 	kube     *kube.Cluster
 	machines []string
 }

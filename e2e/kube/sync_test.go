@@ -71,8 +71,8 @@ func (f *fixture) prepareSnapshot() (before, after inventory) {
 func TestInterruptedSnapshotIsNeverVisible(t *testing.T) {
 	t.Parallel()
 	for database, options := range map[string][]func(*fixture){
-		"sqlite":   {withTestAPI, withInterception},
-		"postgres": {withTestAPI, withTwoServers(testfleet.HAConfig{}), withInterception},
+		"sqlite":   {skipOnRealCluster, withInterception},
+		"postgres": {skipOnRealCluster, withTwoServers(testfleet.HAConfig{}), withInterception},
 	} {
 		t.Run(database+"/agent killed", func(t *testing.T) {
 			f := newFixture(t, options...)
@@ -126,7 +126,7 @@ func TestInterruptedSnapshotIsNeverVisible(t *testing.T) {
 }
 
 func TestScopeNarrowsDuringSnapshot(t *testing.T) {
-	f := newFixture(t, withTestAPI, withInterception)
+	f := newFixture(t, skipOnRealCluster, withInterception)
 	f.prepareSnapshot()
 	firstChunk := f.loseResponse(api.PutSnapshotChunk)
 	f.release.StartPod(t)

@@ -32,8 +32,8 @@ func SkipUnlessFull(t testing.TB) {
 	}
 }
 
-// IsFull reports whether the full level is enabled (BECKON_TEST_FULL=1). Tests
-// use it to choose between a sample and an exhaustive set of cases.
+// IsFull reports whether the test runs in make test-full (BECKON_TEST_FULL=1).
+// Tests use it to choose between a sample and an exhaustive set of cases.
 func IsFull() bool {
 	return os.Getenv("BECKON_TEST_FULL") == "1" && !testing.Short()
 }

@@ -71,7 +71,7 @@ func (l *Limiter) Stats() Stats {
 }
 
 // Acquire waits for a slot and returns a context that holds it. The caller must
-// pass that context to [Release]. client identifies who sent the request.
+// pass that context to [ReleaseSlot]. client identifies who sent the request.
 //
 // It returns [api.Overloaded] if the request is shed, or the error of ctx.
 func (l *Limiter) Acquire(ctx context.Context, client string) (context.Context, error) {
@@ -222,16 +222,16 @@ func (s *slot) Value(key any) any {
 	return s.Context.Value(key)
 }
 
-// Release frees the slot that ctx holds, if it still holds one. A handler must
-// call it, or [Pause], before it waits for anything but the database. The rest of
-// the request then runs without a slot.
-func Release(ctx context.Context) {
+// ReleaseSlot frees the concurrency slot that ctx holds, if it still holds one. A
+// handler must call it, or [Pause], before it waits for anything but the database.
+// The rest of the request then runs without a slot.
+func ReleaseSlot(ctx context.Context) {
 	if s, ok := ctx.Value(slotKey{}).(*slot); ok && s.state.Swap(released) == held {
 		s.limiter.release(s.client)
 	}
 }
 
-// Pause is like [Release] for a handler that has more work to do after it has
+// Pause is like [ReleaseSlot] for a handler that has more work to do after it has
 // waited. resume blocks until ctx holds a slot again or is done. It never sheds the
 // request, which may already have had an effect.
 func Pause(ctx context.Context) (resume func()) {

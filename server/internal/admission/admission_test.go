@@ -71,8 +71,8 @@ func TestSaturatedLimiterSheds(t *testing.T) {
 			t.Errorf("Stats() = %+v, want %+v", got, want)
 		}
 		for _, ctx := range held {
-			Release(context.WithoutCancel(ctx))
-			Release(ctx) // no effect
+			ReleaseSlot(context.WithoutCancel(ctx))
+			ReleaseSlot(ctx) // no effect
 		}
 		wantIdle(t, &l)
 	})
@@ -86,7 +86,7 @@ func TestFloodDoesNotDelayOtherClients(t *testing.T) {
 			go func() {
 				if ctx, err := l.Acquire(t.Context(), "flood"); err == nil {
 					time.Sleep(10 * time.Millisecond)
-					Release(ctx)
+					ReleaseSlot(ctx)
 				}
 			}()
 		}
@@ -94,7 +94,7 @@ func TestFloodDoesNotDelayOtherClients(t *testing.T) {
 		if got, want := l.Stats(), (Stats{MaxQueued, excess, "flood"}); got != want {
 			t.Errorf("Stats() = %+v, want %+v", got, want)
 		}
-		Release(mustAcquire(t, &l, "other"))
+		ReleaseSlot(mustAcquire(t, &l, "other"))
 		time.Sleep(MaxWait)
 		if got := l.Stats().Shed; got != excess {
 			t.Errorf("shed %d requests, want only the %d that did not fit in the queue", got, excess)
@@ -115,7 +115,7 @@ func TestFloodThatNeverBlocksDoesNotDelayOtherGoroutines(t *testing.T) {
 			go func() {
 				if ctx, err := l.Acquire(t.Context(), "flood"); err == nil {
 					served.Add(1)
-					Release(ctx)
+					ReleaseSlot(ctx)
 				}
 			}()
 		}
@@ -169,17 +169,17 @@ func TestPauseReleasesSlotUntilResumed(t *testing.T) {
 		ctx := mustAcquire(t, &l, "a")
 		resume := Pause(ctx)
 		others := saturate(t, &l)
-		time.AfterFunc(2*MaxWait, func() { Release(others[0]) })
+		time.AfterFunc(2*MaxWait, func() { ReleaseSlot(others[0]) })
 		start := time.Now()
 		if resume(); time.Since(start) != 2*MaxWait || l.running["a"] != 1 {
 			t.Errorf("resume() took %v and holds %d slots, want %v and 1", time.Since(start), l.running["a"], 2*MaxWait)
 		}
 		for _, other := range others {
-			Release(other)
+			ReleaseSlot(other)
 		}
 		// A request that ends while it is paused does not get its slot back.
 		resume = Pause(ctx)
-		Release(ctx)
+		ReleaseSlot(ctx)
 		resume()
 		wantIdle(t, &l)
 	})
@@ -198,11 +198,11 @@ func TestClientsTakeTurns(t *testing.T) {
 					return
 				}
 				served <- client
-				Release(ctx)
+				ReleaseSlot(ctx)
 			}()
 			synctest.Wait()
 		}
-		Release(held[0])
+		ReleaseSlot(held[0])
 		want := []string{"a", "b", "c", "a", "b", "a"}
 		var got []string
 		for range want {
@@ -257,6 +257,6 @@ func BenchmarkAcquire(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		Release(ctx)
+		ReleaseSlot(ctx)
 	}
 }

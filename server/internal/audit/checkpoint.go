@@ -29,12 +29,12 @@ func (s *Service) Start(ctx context.Context) error {
 	}
 	switch err := s.LoadCheckpoint(); {
 	case err == nil || last.Seq == 0:
-	case errors.Is(err, os.ErrNotExist) && s.store.Bus().Shared(): // normal for an additional server
+	case errors.Is(err, os.ErrNotExist) && s.store.Bus().MultiServer(): // normal for an additional server
 		s.log.Info("creating this server's first audit checkpoint", "seq", last.Seq)
 	default:
 		s.log.Warn("creating a new audit checkpoint; this server cannot detect earlier truncation", "err", err)
 	}
-	s.poll.Store(s.store.Bus().Shared())
+	s.poll.Store(s.store.Bus().MultiServer())
 	s.dirty.Store(true)
 	if err := s.Checkpoint(ctx); err != nil { // a full disk must not prevent startup
 		s.log.Warn("failed to update the audit checkpoint", "err", err)

@@ -86,7 +86,7 @@ func (s *Service) NDJSON(w http.ResponseWriter, r *http.Request, req api.ListAud
 	if err != nil {
 		return err
 	}
-	admission.Release(r.Context())
+	admission.ReleaseSlot(r.Context())
 	out := stream.Start(w, "application/x-ndjson")
 	if err := s.export(r.Context(), out, head); err != nil {
 		// The response has already started. Verification detects the truncation.

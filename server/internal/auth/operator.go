@@ -194,7 +194,7 @@ func (o *Operators) AuthenticateToken(ctx context.Context, token string) (Operat
 	}
 	operator.ExpiresAt = store.Time(expires)
 	o.recordUse(operator.ID, now)
-	if usedAt == 0 && o.store.Bus().Shared() {
+	if usedAt == 0 && o.store.Bus().MultiServer() {
 		// Store the token's first use immediately, because [Operators.Reissue] on
 		// another server must refuse to replace a token that has been used. If the
 		// write fails, for example on a full disk, the time stays buffered and the

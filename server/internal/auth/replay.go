@@ -34,7 +34,7 @@ type ReplayCache struct {
 // NewReplayCache returns an empty cache for a server started at startedAt.
 func NewReplayCache(st *store.Store, startedAt time.Time) *ReplayCache {
 	c := &ReplayCache{store: st, startedAt: startedAt}
-	if st.Bus().Shared() {
+	if st.Bus().MultiServer() {
 		c.shared = newNonceWriter(st)
 	}
 	return c

@@ -33,7 +33,7 @@ const (
 )
 
 // S3 is a [Bucket] in Amazon S3 or a compatible service. Its methods call
-// [admission.Release] before they contact the service, so that a request that is
+// [admission.ReleaseSlot] before they contact the service, so that a request that is
 // waiting for S3 does not count toward the server's limit on concurrent requests.
 type S3 struct {
 	client         *minio.Client
@@ -77,7 +77,7 @@ func (s *S3) String() string { return "s3://" + path.Join(s.bucket, s.prefix) }
 
 // Put implements [Bucket]. Parts are buffered only if content is not an [io.ReaderAt].
 func (s *S3) Put(ctx context.Context, name string, content io.Reader, size int64) error {
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	ctx, cancel := context.WithTimeout(ctx, putTimeout+time.Duration(size/minPutRate)*time.Second)
 	defer cancel()
 	if size > minPartSize {
@@ -92,7 +92,7 @@ func (s *S3) Put(ctx context.Context, name string, content io.Reader, size int64
 
 // Get implements [Bucket].
 func (s *S3) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	var options minio.GetObjectOptions
 	if err := options.SetRange(offset, offset+length-1); err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (s *S3) Get(ctx context.Context, name string, offset, length int64) (io.Rea
 
 // Stat implements [Bucket].
 func (s *S3) Stat(ctx context.Context, name string) (Object, error) {
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	info, err := s.client.StatObject(ctx, s.bucket, s.key(name), minio.StatObjectOptions{})
 	return Object{name, info.Size, info.LastModified}, objectError(name, err)
 }
@@ -148,7 +148,7 @@ func (s *S3) DeleteAll(ctx context.Context, name string) error {
 
 // Delete implements [Bucket].
 func (s *S3) Delete(ctx context.Context, name string) error {
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	err := s.client.RemoveObject(ctx, s.bucket, s.key(name), minio.RemoveObjectOptions{})
 	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
 		return nil
@@ -158,7 +158,7 @@ func (s *S3) Delete(ctx context.Context, name string) error {
 
 // List implements [Bucket].
 func (s *S3) List(ctx context.Context, dir string) (objects []Object, err error) {
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	prefix := strings.TrimPrefix(s.key(dir)+"/", "/")
 	for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
 		if o.Err != nil {

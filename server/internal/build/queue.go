@@ -72,7 +72,7 @@ func (q *Queue) Run(ctx context.Context, interval time.Duration) {
 		}
 		// With several servers, always poll: another server may crash after it
 		// commits a change but before it sends the notification.
-		if active > 0 || err != nil || q.cfg.Store.Bus().Shared() {
+		if active > 0 || err != nil || q.cfg.Store.Bus().MultiServer() {
 			tick = time.After(interval)
 		}
 		select {

@@ -92,8 +92,9 @@ func newID() string { return strings.ToLower(rand.Text()[:16]) }
 // always in sync.
 func NewLocal() *Bus { return New("", nil) }
 
-// Shared reports whether there can be other servers.
-func (b *Bus) Shared() bool { return b.url != "" }
+// MultiServer reports whether the server runs in multi-server mode: it uses PostgreSQL,
+// so other servers may share its database. It is true even if no other server is running.
+func (b *Bus) MultiServer() bool { return b.url != "" }
 
 // ServerID returns a random ID that identifies this server process.
 func (b *Bus) ServerID() string { return b.id }
@@ -109,7 +110,7 @@ func (b *Bus) Subscribe(topic string, h Handler) {
 // servers resynchronize instead. It is lost without notice if this server crashes;
 // use a transaction's Publish method for messages that must accompany a write.
 func (b *Bus) Publish(topic, payload string) {
-	if !b.Shared() {
+	if !b.MultiServer() {
 		return
 	}
 	b.mu.Lock()
@@ -129,7 +130,7 @@ func (b *Bus) Publish(topic, payload string) {
 // Concurrent calls share a round trip. Sync returns [ErrDisconnected] at once while
 // the bus is disconnected.
 func (b *Bus) Sync(ctx context.Context) error {
-	if !b.Shared() {
+	if !b.MultiServer() {
 		return nil
 	}
 	b.mu.Lock()
@@ -155,7 +156,7 @@ func (b *Bus) Sync(ctx context.Context) error {
 func (b *Bus) Connected() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.connected || !b.Shared()
+	return b.connected || !b.MultiServer()
 }
 
 func (b *Bus) wake() {

@@ -49,7 +49,7 @@ var errNoNotifications = errors.New("the database does not deliver notifications
 // Check returns an error if notifications do not work, as is the case behind a
 // connection pooler in transaction mode.
 func (b *Bus) Check(ctx context.Context) error {
-	if !b.Shared() {
+	if !b.MultiServer() {
 		return nil
 	}
 	s, err := b.connect(ctx)
@@ -62,7 +62,7 @@ func (b *Bus) Check(ctx context.Context) error {
 
 // Run sends and receives messages until ctx is done. It reconnects after failures.
 func (b *Bus) Run(ctx context.Context, log *slog.Logger) {
-	if !b.Shared() {
+	if !b.MultiServer() {
 		return
 	}
 	stopFallback := b.startFallback(ctx)

@@ -53,10 +53,10 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
-			Usage: "Publish an app port on the node, as with \"docker run -p\"; `MAPPING` is " +
-				"[IP:]NODE_PORT:APP_PORT[/udp]; the short form IP:NODE_PORT maps the first --port " +
-				"that no earlier --publish has mapped; \"\" removes all mappings, so that each --port gets " +
-				"a free port on 127.0.0.1, except that a port that a route uses stays unpublished",
+			Usage: "Publish an app port on the node; `MAPPING` is [IP:]NODE_PORT:APP_PORT[/udp], " +
+				"or IP:NODE_PORT for the first unmapped --port. " +
+				"An unmapped --port gets a free port on 127.0.0.1, unless a route uses it. " +
+				"Use \"\" to remove all mappings",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "route",

@@ -58,7 +58,8 @@ func LoadDocument(
 	})
 }
 
-// interpolator substitutes variables with a bound on the total work.
+// interpolator substitutes variables. It fails once it has scanned and substituted
+// more than [maxExpandedBytes] in total.
 type interpolator struct {
 	variables map[string]string
 	bytes     int // total bytes scanned and substituted so far
@@ -68,7 +69,7 @@ func (in *interpolator) substitute(value string, builtin template.Mapping) (stri
 	if in.bytes > maxExpandedBytes {
 		return "", nil // The load has already failed.
 	}
-	if in.countScans(value); in.bytes > maxExpandedBytes {
+	if in.addScanCost(value); in.bytes > maxExpandedBytes {
 		return "", errTooLarge
 	}
 	result, err := substitute(value, func(name string) (string, bool) {
@@ -87,9 +88,10 @@ func (in *interpolator) substitute(value string, builtin template.Mapping) (stri
 	return result, err
 }
 
-// countScans adds to in.bytes the cost of finding the ${...} variable references in
-// text. compose-go rescans the rest of the line for each reference.
-func (in *interpolator) countScans(text string) {
+// addScanCost adds to in.bytes an estimate of how many bytes compose-go reads to find
+// the ${...} variable references in text. compose-go rescans the rest of the line for
+// each reference, so a line costs its length times its number of references.
+func (in *interpolator) addScanCost(text string) {
 	for line := range strings.Lines(text) {
 		in.bytes += len(line) * strings.Count(strings.ReplaceAll(line, "$$", ""), "${")
 	}

@@ -132,7 +132,7 @@ func (c *converter) readServiceFiles(at string, s types.ServiceConfig) types.Ser
 	}
 	if c.repository != nil {
 		s.PreStart = nil // unsupported, and compose-go would read its env files
-		if err := c.repository.boundServiceFiles(&s); err != nil {
+		if err := c.repository.limitEnvAndLabelFiles(&s); err != nil {
 			c.refuse(at, "%v", err)
 			return s
 		}

@@ -15,8 +15,9 @@ import (
 // with compose-go.
 const boundedEnvFormat = "bounded"
 
-// parseEnv parses an env file into vars with a bound on the total work. A variable
-// can refer to earlier ones, so a few lines can expand to any size.
+// parseEnv parses an env file into vars. A variable can refer to earlier ones, so a
+// few lines can expand to any size. parseEnv therefore returns [errTooLarge] once the
+// total bytes read, scanned and substituted for the project exceed [maxExpandedBytes].
 func (r *repository) parseEnv(
 	file io.Reader, name string, vars map[string]string, lookup func(string) (string, bool),
 ) error {
@@ -26,7 +27,7 @@ func (r *repository) parseEnv(
 	}
 	work := &r.expansion
 	work.bytes += len(content)
-	if work.countScans(content); work.bytes > maxExpandedBytes {
+	if work.addScanCost(content); work.bytes > maxExpandedBytes {
 		return errTooLarge
 	}
 	err = dotenv.ParseWithFormat(strings.NewReader(content), name, vars, func(key string) (string, bool) {
@@ -80,9 +81,11 @@ func (r *repository) readEnvFile(path string, vars, env types.Mapping) error {
 	return errors.Join(r.parseEnv(file, path, vars, env.Resolve), file.Close())
 }
 
-// boundServiceFiles limits the cost of parsing a service's env_file and label_file
-// entries. Their paths must already be resolved.
-func (r *repository) boundServiceFiles(s *types.ServiceConfig) error {
+// limitEnvAndLabelFiles applies the [maxExpandedBytes] limit to a service's env_file and
+// label_file entries. It changes the format of dotenv files so that compose-go parses
+// them with [repository.parseEnv], and counts the other files toward the limit now.
+// The paths must already be resolved.
+func (r *repository) limitEnvAndLabelFiles(s *types.ServiceConfig) error {
 	for i, file := range s.EnvFiles {
 		if cmp.Or(file.Format, dotenv.DotEnv) == dotenv.DotEnv {
 			s.EnvFiles[i].Format = boundedEnvFormat

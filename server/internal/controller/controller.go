@@ -1,7 +1,8 @@
 // Package controller reconciles nodes with the desired state of their apps. It has
 // two jobs. A rollout deploys a new revision in batches. Convergence then
-// maintains the stable revision, which is that of the last completed rollout: it
-// adds, updates and removes the app as nodes join, reconnect or change.
+// adds, updates and removes the app as nodes join, reconnect or change, so that
+// they run the stable revision. The stable revision is the revision that the last
+// completed rollout deployed.
 //
 // The controller also advances agent upgrades, which package upgrade carries out.
 //
@@ -57,9 +58,10 @@ type Config struct {
 	// uptime, before its apps move to other nodes. It applies only to stateless apps
 	// that run on a fixed number of nodes ([api.Placement.Count]).
 	RescheduleAfter time.Duration
-	// ReportTimeout is how long the controller waits for a node to report its apps
-	// after it reconnects to a server that was restored from a backup. It applies
-	// only to nodes that are not expected to have any apps.
+	// ReportTimeout applies after the server is restored from a backup. The backup may
+	// be out of date, so the controller waits for each node to report which apps it
+	// runs. If the backup lists no apps on a node, the controller stops waiting once the
+	// node has been connected for ReportTimeout. For other nodes, there is no timeout.
 	ReportTimeout time.Duration
 }
 

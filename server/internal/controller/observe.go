@@ -99,7 +99,7 @@ type observed struct {
 
 	commandPending     bool // a command for the app is unfinished
 	removeFailed       bool // a removal failed within the last minRetryDelay
-	failures           int  // failed deploys of the stable revision (that of the last completed rollout)
+	failures           int  // failed deploys of the stable revision (see the package doc)
 	failedAt           time.Time
 	failureSkipped     bool // an operator resumed the rollout with --skip-failed
 	adoptedAfterStable bool // an orphan was adopted after the stable revision was created

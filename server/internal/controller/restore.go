@@ -53,7 +53,7 @@ func NodeReported(tx *store.Tx, nodeID string, asOf time.Time) error {
 }
 
 // expireUnreported stops waiting for a node's first report after a restore if the
-// node is not expected to have any apps and has been connected for ReportTimeout.
+// backup lists no apps on the node and it has been connected for ReportTimeout.
 // The timeout restarts after a server outage, during which nodes could not report.
 func (c *Controller) expireUnreported(ctx context.Context) error {
 	const (

@@ -126,7 +126,7 @@ func (c *Controller) Await(ctx context.Context, ref string, wait time.Duration) 
 		if id = r.ID; err != nil || r.State != api.RolloutRunning {
 			return id, err
 		}
-		admission.Release(ctx)
+		admission.ReleaseSlot(ctx)
 		select {
 		case <-ctx.Done():
 			return id, nil

@@ -26,7 +26,7 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 		if err != nil || res.ETag() != strings.TrimPrefix(req.IfNoneMatch, "W/") || req.WaitS == 0 {
 			return res, err
 		}
-		admission.Release(ctx)
+		admission.ReleaseSlot(ctx)
 		select {
 		case <-timeout.C:
 			return res, nil
@@ -48,7 +48,7 @@ const streamReadTimeout = 5 * time.Second
 // CursorsJSON returns the node's cursors, encoded for its event stream. On
 // failure it logs the error and returns nil.
 func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) {
-	if s.store.Bus().Shared() {
+	if s.store.Bus().MultiServer() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, streamReadTimeout)
 		defer cancel()

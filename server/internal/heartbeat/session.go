@@ -47,7 +47,7 @@ func (s *Service) requestLease(ctx context.Context, caller auth.Caller) error {
 	if err != nil {
 		return err
 	}
-	defer admission.Release(ctx)
+	defer admission.ReleaseSlot(ctx)
 	if err := s.presence.Sync(ctx); err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func (t *Traffic) storeBatches(ctx context.Context, batches []trafficBatch) erro
 func (t *Traffic) storeBatch(tx *store.Tx, b trafficBatch) error {
 	// With a shared database, an earlier attempt may have committed although its
 	// response was lost. Record the batch ID so that the counts are added only once.
-	if t.store.Bus().Shared() {
+	if t.store.Bus().MultiServer() {
 		first, err := tx.ExecAffected(`
 			INSERT INTO app_traffic_batches (id, created_at) VALUES ($1, $2) ON CONFLICT (id) DO NOTHING`,
 			b.id, b.createdAt*1000)

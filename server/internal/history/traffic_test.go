@@ -86,7 +86,7 @@ func TestTrafficCountsRoutedRequestsOnce(t *testing.T) {
 		f.Clock.Advance(time.Minute)
 		send(b, 3, &api.Metrics{}) // not measured
 		// On PostgreSQL, a node that comes back online causes a write.
-		if got := f.Store.Stats().Updates - before; got != 0 && !f.Store.Bus().Shared() {
+		if got := f.Store.Stats().Updates - before; got != 0 && !f.Store.Bus().MultiServer() {
 			t.Errorf("heartbeats caused %d writes, want 0", got)
 		}
 		if got := f.Count(t, `FROM app_traffic`); got != 0 {

@@ -72,7 +72,7 @@ func (s *Server) authenticateOperator(r *http.Request) (auth.Operator, error) {
 	if err != nil {
 		return auth.Operator{}, err
 	}
-	defer admission.Release(ctx)
+	defer admission.ReleaseSlot(ctx)
 	operator, err := s.svc.Operators.Authenticate(r)
 	if err == nil || errors.Is(err, api.OperatorTokenInvalid) {
 		s.credentials.set(credential, operator.ID)

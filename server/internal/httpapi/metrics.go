@@ -55,7 +55,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	defer admission.Release(ctx)
+	defer admission.ReleaseSlot(ctx)
 	snapshot := &metric.Snapshot{}
 	err = s.store.View(ctx, func(tx *store.Tx) error {
 		if err := s.collectNodeTotals(tx, snapshot); err != nil {
@@ -116,7 +116,7 @@ func (s *Server) metrics(w http.ResponseWriter, r *http.Request) error {
 	s.collectServer(snapshot)
 	s.collectTraffic(snapshot)
 	s.collectRegistry(r.Context(), snapshot)
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	return s.registry.ServeScrape(w, r, snapshot)
 }
 

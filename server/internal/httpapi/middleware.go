@@ -109,7 +109,7 @@ func (s *Server) requireNode(grace time.Duration) func(http.Handler) http.Handle
 // share that check. Other requests check before each read, because they may block
 // while the cached data changes.
 func (s *Server) syncCaches(next http.Handler) http.Handler {
-	if !s.store.Bus().Shared() {
+	if !s.store.Bus().MultiServer() {
 		return next
 	}
 	return withContext(func(r *http.Request) (context.Context, error) {

@@ -337,7 +337,7 @@ func (s *Server) healthz(context.Context, api.HealthRequest) (api.HealthResponse
 // readyz succeeds if the database accepts writes and the server is not draining.
 func (s *Server) readyz(ctx context.Context, _ api.HealthRequest) (res api.HealthResponse, err error) {
 	err = s.svc.Membership.Ready()
-	if err == nil && !s.store.Bus().Shared() { // on PostgreSQL, Membership.Run writes every second
+	if err == nil && !s.store.Bus().MultiServer() { // on PostgreSQL, Membership.Run writes every second
 		err = s.ready.check(ctx, s.store)
 	}
 	if err != nil {

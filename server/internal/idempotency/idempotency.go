@@ -84,7 +84,7 @@ func (s *Service) Begin(ctx context.Context, r Request) (claimed context.Context
 // meantime, its change probably caused the failure, so Recheck returns the result
 // that Begin would return now. Otherwise it returns cause.
 func (s *Service) Recheck(ctx context.Context, r Request, cause error) (stored *Response, err error) {
-	if committed, _ := ctx.Value(committedKey{}).(*bool); *committed || !s.store.Bus().Shared() {
+	if committed, _ := ctx.Value(committedKey{}).(*bool); *committed || !s.store.Bus().MultiServer() {
 		return nil, cause
 	}
 	stored, err = s.lookup(ctx, r)
@@ -203,7 +203,7 @@ func (s *Service) lookup(ctx context.Context, r Request) (stored *Response, err 
 	case hash != r.Hash:
 		return nil, api.Errorf(api.IdempotencyKeyReused,
 			"Idempotency-Key %q was used for a different request; use a new key", r.Key)
-	case resp.Status == 0 && s.store.Bus().Shared() && s.store.Now().Sub(time.UnixMilli(createdAt)) < pendingTTL:
+	case resp.Status == 0 && s.store.Bus().MultiServer() && s.store.Now().Sub(time.UnixMilli(createdAt)) < pendingTTL:
 		return nil, keyInUseError(r)
 	case resp.Status == 0:
 		return nil, api.Errorf(api.Conflict, "the original request with Idempotency-Key %q took effect, "+

@@ -159,7 +159,7 @@ func TestRetryAfterLostResponse(t *testing.T) {
 		if err := applyChange(ctx, f); err != nil {
 			t.Fatal(err)
 		}
-		if f.Store.Bus().Shared() { // the original server may still be running
+		if f.Store.Bus().MultiServer() { // the original server may still be running
 			stored, err := runRequest(f, idempotency.New(f.Store), request("a", "h"), nil)
 			checkResult(t, "early retry", stored, err, api.IdempotencyKeyInUse, "")
 			f.Clock.Advance(time.Minute)

@@ -49,7 +49,7 @@ func New(
 		store: st, hub: hub, nodes: nodes, clock: clock, log: log, stopping: stopping,
 		leases: map[string]*lease{}, cursors: map[string]int64{},
 	}
-	if st.Bus().Shared() {
+	if st.Bus().MultiServer() {
 		s.relay = newRelay(s)
 	}
 	return s

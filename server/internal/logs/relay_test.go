@@ -22,6 +22,9 @@ import (
 // These tests run several servers on one database. A lease is a server's request for a
 // node to send logs, and the server that created it is its owner. If the node sends the
 // lines to another server, they are relayed to the owner through the database.
+//
+// Each *servertest.Fleet holds the services of a single server, so a test with two
+// servers has two Fleet values.
 
 // runRelay runs a server's log relay until stop is called or the test ends.
 func runRelay(t *testing.T, f *servertest.Fleet) (stop func()) {

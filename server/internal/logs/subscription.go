@@ -161,7 +161,7 @@ func (s *Service) requestHistory(sub *subscription, spec api.LogLease) {
 // waitForSpace blocks an agent request that posts history lines until the reader
 // drains its buffer or maxPostWait elapses. It releases s.mu while waiting.
 func (s *Service) waitForSpace(ctx context.Context, sub *subscription, l *lease) {
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	timer := time.NewTimer(maxPostWait)
 	defer timer.Stop()
 	for waiting := true; waiting && sub.history == l && sub.ready.full(); {

@@ -24,7 +24,7 @@ func (s *Service) startTerm(lead func(context.Context)) *term {
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		wg.Go(func() { lead(ctx) })
-		if s.shared() {
+		if s.multiServer() {
 			s.cfg.Log.Info("became the leader")
 			s.watchServers(ctx)
 			s.cfg.Log.Info("no longer the leader")

@@ -69,7 +69,7 @@ func load(tx *store.Tx) ([]server, error) {
 
 // Servers returns all servers, oldest first. A server that has restarted is listed once.
 func (s *Service) Servers(tx *store.Tx) ([]api.Server, error) {
-	if !s.shared() {
+	if !s.multiServer() {
 		return []api.Server{{
 			ID: s.cfg.Store.Bus().ServerID(), Name: s.cfg.Name, Version: s.cfg.Version, State: api.ServerOnline,
 			Leader: true, NotificationsConnected: true, StartedAt: s.startedAt, LastSeenAt: tx.Now,
@@ -141,7 +141,7 @@ func (s *Service) List(ctx context.Context, req api.ListServersRequest) (page ap
 
 // OthersOnline reports whether another server can take over this one's requests.
 func (s *Service) OthersOnline(ctx context.Context) (bool, error) {
-	if !s.shared() {
+	if !s.multiServer() {
 		return false, nil
 	}
 	servers, err := s.servers(ctx)
@@ -153,7 +153,7 @@ func (s *Service) OthersOnline(ctx context.Context) (bool, error) {
 // LogWarnings is a periodic job that logs each new difference between this server
 // and the leader. Calls must not overlap.
 func (s *Service) LogWarnings(ctx context.Context) error {
-	if !s.shared() {
+	if !s.multiServer() {
 		return nil
 	}
 	servers, err := s.servers(ctx)

@@ -58,7 +58,7 @@ func New(cfg Config) *Service {
 	return s
 }
 
-func (s *Service) shared() bool { return s.cfg.Store.Bus().Shared() }
+func (s *Service) multiServer() bool { return s.cfg.Store.Bus().MultiServer() }
 
 // Run keeps this server registered until ctx is done. Each time the server becomes the
 // leader, Run calls lead with a context that is canceled when it loses the leadership.
@@ -67,7 +67,7 @@ func (s *Service) shared() bool { return s.cfg.Store.Bus().Shared() }
 // Run closes started after its first attempt to register. It keeps running during
 // database outages, and fails only with [store.ErrDatabaseChanged].
 func (s *Service) Run(ctx context.Context, started chan<- struct{}, lead func(context.Context)) error {
-	if !s.shared() {
+	if !s.multiServer() {
 		t := s.startTerm(lead)
 		close(started)
 		<-ctx.Done()
@@ -121,7 +121,7 @@ func (s *Service) Ready() error {
 	switch {
 	case s.Draining():
 		return api.Errorf(api.Unavailable, "the server is shutting down")
-	case s.shared() && s.connectedAt.IsZero():
+	case s.multiServer() && s.connectedAt.IsZero():
 		return api.Errorf(api.Unavailable, "the server's database is unavailable; try again")
 	}
 	return nil

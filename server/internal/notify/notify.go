@@ -150,7 +150,7 @@ func (s *Service) Test(ctx context.Context, req api.AlertChannelRequest) (res ap
 	if err != nil {
 		return res, err
 	}
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	res.Error = s.send(ctx, a.url, Message{
 		Title:  "Test notification",
 		Body:   fmt.Sprintf("The channel %s can receive alerts from Beckon.", req.Name),

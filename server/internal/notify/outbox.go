@@ -92,7 +92,7 @@ func (s *Service) Run(ctx context.Context) {
 		s.pauseOnError(ctx, err)
 		// With several servers, also poll: another server may queue a message and crash
 		// before it notifies this one.
-		if s.cfg.Store.Bus().Shared() {
+		if s.cfg.Store.Bus().MultiServer() {
 			wait = min(wait, minBackoff)
 		}
 		for _, name := range due {

@@ -103,7 +103,7 @@ func (h *Hub) removeLocked(sub *Subscription) {
 // the latest resource versions (cursors) on the node's event stream. It never
 // blocks on a receiver.
 func (h *Hub) Nudge(topic string) {
-	if h.bus.Shared() {
+	if h.bus.MultiServer() {
 		h.bus.Publish(nudgeTopic, topic)
 		h.relay.nudge(topic) // reading cursors takes a round trip, which the caller must not wait for
 		return
@@ -202,14 +202,14 @@ func (h *Hub) WaitWhile(
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
 	var recheck <-chan time.Time
-	if h.bus.Shared() {
+	if h.bus.MultiServer() {
 		recheck = time.Tick(recheckInterval)
 	}
 	for waiting := wait > 0; ; {
 		if pending, err := check(); err != nil || !pending || !waiting {
 			return err
 		}
-		admission.Release(ctx)
+		admission.ReleaseSlot(ctx)
 		select {
 		case <-timeout.C:
 			waiting = false

@@ -75,7 +75,7 @@ func (p *Pipeline) Run(ctx context.Context) {
 		if err != nil {
 			p.logFailure(ctx, err)
 		}
-		if err != nil || p.cfg.Store.Bus().Shared() {
+		if err != nil || p.cfg.Store.Bus().MultiServer() {
 			retry = time.After(retryDelay)
 		}
 		for id, cancel := range running {

@@ -103,7 +103,7 @@ func Load(ctx context.Context, st *store.Store, v Vault, clock func() time.Time)
 // a reflects every rotation step that completed before the call. It normally does
 // not query the database.
 func (a *Authority) Refresh(ctx context.Context) error {
-	if !a.store.Bus().Shared() {
+	if !a.store.Bus().MultiServer() {
 		return nil
 	}
 	generation, err := generationCache.Get(ctx, a.store, "",

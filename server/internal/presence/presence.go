@@ -58,7 +58,7 @@ func New(
 		listeningSince: now, latestTime: now,
 		sessions: map[string]*session{}, health: map[string]*healthState{},
 	}
-	if st.Bus().Shared() {
+	if st.Bus().MultiServer() {
 		t.log = newStatusLog(st.Bus())
 	}
 	t.intervals.fixed, t.intervals.changedAt = interval, now

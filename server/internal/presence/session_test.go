@@ -70,7 +70,7 @@ func TestHelloIsRequestedOncePerSession(t *testing.T) {
 		}
 		check("new session with hello", restarted, hello, false)
 		// The hello is stored in the database only if other servers may need it.
-		stored := f.Store.Bus().Shared()
+		stored := f.Store.Bus().MultiServer()
 		check("after a server restart", restarted.WithServer(f.Restarted()), api.HeartbeatRequest{}, !stored)
 	})
 }

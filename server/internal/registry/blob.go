@@ -141,7 +141,7 @@ const usageMaxAge = time.Minute
 func (s *Service) Usage(ctx context.Context) (Usage, error) {
 	changes, now := s.changes.Load(), s.cfg.Clock()
 	if cached := s.usage.Load(); cached != nil && cached.changes == changes &&
-		(!s.cfg.Store.Bus().Shared() || now.Sub(cached.measuredAt) < usageMaxAge) {
+		(!s.cfg.Store.Bus().MultiServer() || now.Sub(cached.measuredAt) < usageMaxAge) {
 		return *cached, nil
 	}
 	sizes, err := s.blobSizes(ctx)

@@ -197,7 +197,7 @@ func (s *Service) platforms(ctx context.Context, repo string, m *manifest) (name
 }
 
 // configPlatform returns the platform in an image's configuration. The platform
-// is empty if the manifest is missing or is not that of a container image.
+// is empty if the manifest is missing or does not describe a container image.
 func (s *Service) configPlatform(ctx context.Context, repo, digest string) (*v1.Platform, error) {
 	var p v1.Platform
 	m, err := s.loadManifest(ctx, repo, digest)

@@ -8,7 +8,7 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// The grammar is that of the OCI distribution specification.
+// The grammar comes from the OCI distribution specification.
 const componentPattern = `[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*`
 
 var (

@@ -28,9 +28,13 @@ func (s *Service) tagDigest(ctx context.Context, repo, tag string) (string, erro
 	return digest, nil
 }
 
-// IsTrusted reports whether image, which reference resolved to, is certain not to have
-// been substituted by a non-admin's push. That is the case if reference has a digest, or
-// if image is the last one that an admin pushed to the tag.
+// IsTrusted reports whether an image is trusted, meaning that a non-admin cannot have
+// substituted it by pushing to a tag. reference is the name in the app's spec, such as
+// beckon.internal/shop/web:1.4, and image is the result of resolving that name (see
+// [Manifest.Image]).
+//
+// A reference with a digest is always trusted. A reference with only a tag is trusted
+// if image is the last image that an admin pushed to that tag.
 func (s *Service) IsTrusted(ctx context.Context, reference, image string) (bool, error) {
 	name, err := parseName(reference)
 	if err != nil || name.digest != "" {
@@ -43,9 +47,12 @@ func (s *Service) IsTrusted(ctx context.Context, reference, image string) (bool,
 	return api.InternalImage(name.repository, digest) == image, nil
 }
 
-// authorizeTags returns [api.InsufficientScope] if the caller is not an admin, an app
-// with host access uses the repository, and an admin pushed one of the tags. That app
-// accepts no other image for the tag, so changing it would block the app's deploys.
+// authorizeTags returns [api.InsufficientScope] if a non-admin tries to change a
+// protected tag. A tag is protected if an admin has pushed to it and an app with host
+// access (root-equivalent settings) uses its repository.
+//
+// Such an app can deploy only trusted images (see [Service.IsTrusted]), so a non-admin
+// who changed the tag would make the app's deploys fail.
 func (s *Service) authorizeTags(ctx context.Context, repo string, tags []string) error {
 	if len(tags) == 0 || auth.HasScope(ctx, api.ScopeAdmin) {
 		return nil
@@ -109,10 +116,13 @@ func (s *Service) setTag(ctx context.Context, repo, tag, digest string) error {
 }
 
 // moveTags points tags at digest, or removes them if digest is empty. It then records
-// the event e, the request's audit entry and the response res in one transaction. On
-// failure it restores the tags, unless the commit may have succeeded: an idempotent
-// retry would then replay res for a change that was undone.
+// the event e, the request's audit entry and the response res in one transaction.
 // Call it in [Service.withTagLock].
+//
+// Tags are stored outside the database, so moveTags restores them itself on failure.
+// The exception is a commit with an unknown outcome. If that commit succeeded, a retry
+// with the same idempotency key receives the stored response res, which reports
+// success. The tags must therefore keep their new values.
 func (s *Service) moveTags(
 	ctx context.Context, repo string, tags []string, digest string, res any, e api.Event,
 ) (err error) {
@@ -150,8 +160,10 @@ func (s *Service) moveTags(
 		recorded = err == nil
 		return err
 	})
-	// PostgreSQL may commit after the connection is lost or the request is canceled.
-	mayHaveCommitted = recorded && s.cfg.Store.Bus().Shared() && (errors.Is(err, api.Unavailable) || ctx.Err() != nil)
+	// Multi-server mode uses PostgreSQL, which may still commit after the connection is
+	// lost or the request is canceled.
+	mayHaveCommitted = recorded && s.cfg.Store.Bus().MultiServer() &&
+		(errors.Is(err, api.Unavailable) || ctx.Err() != nil)
 	return err
 }
 

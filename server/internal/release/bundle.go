@@ -134,7 +134,7 @@ func leaseSetting(version string) string { return "bundled_release/" + version }
 
 // RenewBundled protects this server's bundled releases from deletion by other servers.
 func (s *Service) RenewBundled(ctx context.Context) error {
-	if len(s.bundled) == 0 || !s.cfg.Store.Bus().Shared() {
+	if len(s.bundled) == 0 || !s.cfg.Store.Bus().MultiServer() {
 		return nil
 	}
 	return s.cfg.Store.Update(ctx, func(tx *store.Tx) error {

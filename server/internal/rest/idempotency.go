@@ -80,7 +80,7 @@ func (b *binding[Req, Res]) executeAndStore(
 			return
 		}
 	}
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	if err != nil {
 		WriteError(w, r, err)
 		return
@@ -108,7 +108,7 @@ func (b *binding[Req, Res]) replay(w http.ResponseWriter, r *http.Request, store
 	if err == nil && b.reissue != nil {
 		res, err = b.reissue(r.Context(), res)
 	}
-	admission.Release(r.Context())
+	admission.ReleaseSlot(r.Context())
 	if err != nil {
 		WriteError(w, r, err)
 		return

@@ -169,17 +169,17 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 		WriteError(w, r, err)
 		return
 	}
-	defer admission.Release(ctx)
+	defer admission.ReleaseSlot(ctx)
 	req, err := b.decodeRequest(r, body)
 	if err != nil {
-		admission.Release(ctx)
+		admission.ReleaseSlot(ctx)
 		WriteError(w, r, err)
 		return
 	}
 	for _, h := range b.contentTypeHandlers {
 		if strings.Contains(r.Header.Get("Accept"), h.contentType) {
 			if err := h.handler(w, r.WithContext(ctx), req); err != nil {
-				admission.Release(ctx)
+				admission.ReleaseSlot(ctx)
 				WriteError(w, r, err)
 			}
 			return
@@ -191,7 +191,7 @@ func (b *binding[Req, Res]) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	res, err := b.handler(ctx, req)
-	admission.Release(ctx)
+	admission.ReleaseSlot(ctx)
 	if err != nil {
 		WriteError(w, r, err)
 		return

@@ -105,14 +105,14 @@ type inSyncKey struct{}
 // call, so use it only for a request that does not wait. It returns ctx itself
 // if that came from SyncCaches.
 func (s *Store) SyncCaches(ctx context.Context) context.Context {
-	if !s.bus.Shared() || ctx.Value(inSyncKey{}) != nil {
+	if !s.bus.MultiServer() || ctx.Value(inSyncKey{}) != nil {
 		return ctx
 	}
 	return context.WithValue(ctx, inSyncKey{}, s.bus.Sync(ctx) == nil)
 }
 
 func (s *Store) cachesInSync(ctx context.Context) bool {
-	if !s.bus.Shared() {
+	if !s.bus.MultiServer() {
 		return true
 	}
 	if inSync, ok := ctx.Value(inSyncKey{}).(bool); ok {

@@ -149,7 +149,7 @@ func TestKeyedCacheWithTwoServers(t *testing.T) {
 	t.Parallel()
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		f := newKeyedFixture(t, url)
-		if !f.Bus().Shared() {
+		if !f.Bus().MultiServer() {
 			return
 		}
 		other := newKeyedFixture(t, url)

@@ -94,7 +94,7 @@ func (l *localLocks) acquire(ctx context.Context, name string, mode LockMode) (u
 	lock := l.addUsers(name, 1)
 	if !lock.TryAcquire(weight) {
 		if err = ErrLockBusy; mode&LockNoWait == 0 {
-			admission.Release(ctx)
+			admission.ReleaseSlot(ctx)
 			err = lock.Acquire(ctx, weight)
 		}
 	}

@@ -135,7 +135,7 @@ func (s *lockSession) acquire(ctx context.Context, name string, mode LockMode) (
 		case mode&LockNoWait != 0:
 			err = ErrLockBusy
 		default:
-			admission.Release(ctx)
+			admission.ReleaseSlot(ctx)
 			backoff(ctx, attempt)
 			err = ctx.Err()
 		}

@@ -249,7 +249,7 @@ func (s *Store) commit(ctx context.Context, fn func(*Tx) error) error {
 // withPublish wraps fn so that the bus messages that it passes to [Tx.Publish] are sent
 // when the transaction commits. The caller must call done with the transaction's outcome.
 func (s *Store) withPublish(fn func(*Tx) error) (wrapped func(*Tx) error, done func(error)) {
-	if !s.bus.Shared() {
+	if !s.bus.MultiServer() {
 		return fn, func(error) {}
 	}
 	var attempts []func(error)

@@ -88,7 +88,7 @@ func TestSummary(t *testing.T) {
 		now = now.Add(5 * time.Minute)
 		check(st.View(ctx, expect("after five minutes", "2", 2)))
 
-		if st.Bus().Shared() {
+		if st.Bus().MultiServer() {
 			check(storetest.Open(t, url, time.Now).Update(ctx, setA("3")))
 			check(st.View(ctx, expect("after another server's change", "3", 1)))
 		}

@@ -32,7 +32,7 @@ type Tx struct {
 	counters []string
 
 	cache            *cache // nil in a write transaction
-	cacheVersion     int64  // from before the snapshot was taken
+	cacheVersion     int64  // cache.version, read before this transaction began
 	invalidatesCache bool
 	changes          map[change]bool
 	keyedChanges     []keyedChange
@@ -61,8 +61,10 @@ func (t *Tx) CallerContext() context.Context { return t.callerCtx }
 // PostgreSQL commits such transactions one at a time, so prefer [bus.Bus.Publish]
 // for messages that may safely be lost.
 //
-// If the commit returns an error but takes effect, [Tx.AfterCommit] callbacks do not
-// run, and this server receives the message too.
+// This server normally does not receive its own message, and updates its own state in
+// [Tx.AfterCommit] callbacks. However, a commit can succeed in PostgreSQL and still
+// return an error, for example if the connection is lost. The callbacks then do not
+// run, so the bus delivers the message to this server's subscribers as well.
 func (t *Tx) Publish(topic, payload string) {
 	t.messages = append(t.messages, bus.Message{Topic: topic, Payload: payload})
 }
