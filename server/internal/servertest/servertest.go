@@ -99,8 +99,9 @@ func (f *Fleet) connect(t *testing.T) {
 	storetest.RunBus(t, f.Store)
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	wg.Go(func() { f.Hub.Run(t.Context()) })
-	wg.Go(func() { f.Presence.Run(t.Context()) })
+	services := f.Services // Reconfigure may replace f.Services before the loops start
+	wg.Go(func() { services.Hub.Run(t.Context()) })
+	wg.Go(func() { services.Presence.Run(t.Context()) })
 }
 
 // open returns a fleet whose keys and storage are in dir.
@@ -158,7 +159,8 @@ func (f *Fleet) Restarted() *Fleet {
 }
 
 // Reconfigure applies edit to the configuration and rebuilds the services in
-// place, discarding their in-memory state.
+// place, discarding their in-memory state. It does not restart the loops that [Pair]
+// started.
 func (f *Fleet) Reconfigure(edit func(*wiring.Config)) {
 	edit(&f.Config)
 	f.start()
