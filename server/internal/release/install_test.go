@@ -45,6 +45,9 @@ type machine struct {
 	serveAgent func(n int32, w http.ResponseWriter, r *http.Request) bool
 	requests   atomic.Int32 // number of requests for the agent binary
 	tamper     string       // appended to the script in transit
+	// startServer is called by install, after the test has set the fields that the
+	// server reads.
+	startServer func()
 }
 
 func digestOf(s string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s))) }
@@ -63,9 +66,9 @@ func newMachine(t *testing.T) *machine {
 		{Arch: runtime.GOARCH, SHA256: digestOf(fakeAgent), SizeBytes: int64(len(fakeAgent))},
 	}})
 	m.fakeCommand("sleep", "")
-	server := httptest.NewTLSServer(m)
+	server := httptest.NewUnstartedServer(m)
 	t.Cleanup(server.Close)
-	m.url = server.URL
+	m.url, m.startServer = "https://"+server.Listener.Addr().String(), sync.OnceFunc(server.StartTLS)
 	return m
 }
 
@@ -103,6 +106,7 @@ func (m *machine) fakeSudo() {
 // the exit code and output, and that no temporary files remain.
 func (m *machine) install(flags string, wantCode int, want string) string {
 	m.t.Helper()
+	m.startServer()
 	line := fmt.Sprintf(bootstrap, digestOf(m.script)) + "--url " + m.url + " --token " + joinToken + " " + flags
 	cmd := exec.CommandContext(m.t.Context(), "unshare", "-rm", "sh", "-ec",
 		"mount -t tmpfs none /run; mkdir -p /run/systemd/system\n"+m.setup+"\n"+line)
