@@ -84,7 +84,7 @@ run_core_tests_on_two_servers() {
 # compute, so alternating them keeps the CPUs busy. The quickest packages come last.
 list_packages() {
 	local suites others
-	# Suites that have only full-level tests are not worth linking.
+	# Skip the suites whose tests run only in make test-full, to avoid linking them.
 	suites=$(go list ./e2e/... | grep -Ev '/e2e/(compat|ingress|journey|soak|.*/.*)$')
 	others=$(go list ./server/... ./agent/... ./... | grep -v '/e2e/[^/]*$')
 	paste -d '\n' <(echo "$suites") - - - - <<<"$others" | grep .
@@ -102,7 +102,7 @@ cross_build() {
 # list_suites prints the names of the suites in e2e.
 list_suites() { printf '%s\n' e2e/*/*_test.go | cut -d/ -f2 | uniq; }
 
-# run_suite NAME runs one suite at the full level. The name unit stands for all
+# run_suite NAME runs one suite of make test-full. The name unit stands for all
 # other packages. Suites run one at a time, because each can keep two cores busy.
 run_suite() {
 	local flags=("${race[@]}" -timeout 60m -parallel 4) list packages
