@@ -115,7 +115,9 @@ func (cn *curlNode) findProcesses() (pids []int) {
 }
 
 // start calls run and waits for a heartbeat.
-func (cn *curlNode) start(snippet string, args ...string) {
+// It returns the node as reported by the server that saw it online. With several
+// servers, the others learn of the heartbeat a few seconds later.
+func (cn *curlNode) start(snippet string, args ...string) (n api.Node) {
 	cn.t.Helper()
 	start := time.Now()
 	p := cn.run(snippet, args...)
@@ -123,11 +125,12 @@ func (cn *curlNode) start(snippet string, args ...string) {
 		if !p.Running() {
 			cn.t.Fatalf("agent exited:\n%s", p.Stderr())
 		}
-		if n := cn.getNode(); n.Presence != api.Online || n.Hello == nil || n.LastSeenAt.Before(start) {
+		if n = cn.getNode(); n.Presence != api.Online || n.Hello == nil || n.LastSeenAt.Before(start) {
 			return fmt.Errorf("node is %s: %s", n.Presence, p.Stderr())
 		}
 		return nil
 	})
+	return n
 }
 
 func (cn *curlNode) getNode() api.Node {
@@ -181,8 +184,7 @@ func TestCurlAgentLifecycle(t *testing.T) {
 		t.Fatalf("token state after a wrong pin = %s, want unused", token.State)
 	}
 
-	cn.start("", address, cn.stateDir, cn.token.Token, "SHA256 Fingerprint="+strings.ToUpper(cn.token.CASHA256))
-	n := cn.getNode()
+	n := cn.start("", address, cn.stateDir, cn.token.Token, "SHA256 Fingerprint="+strings.ToUpper(cn.token.CASHA256))
 	if n.TransportStatus == nil || n.TransportStatus.Transport != "long_poll" || n.CPUCores == 0 || n.MemBytes == 0 || n.DiskBytes == 0 {
 		t.Errorf("node = %+v, want long polling and host resources", n)
 	}
