@@ -127,7 +127,8 @@ test)
 	build_binaries
 	list=$(list_packages)
 	mapfile -t packages <<<"$list"
-	run_tests "unit and integration tests" -p 4 "${packages[@]}"
+	run_tests "unit and integration tests" -p 4 \
+		-toolexec "'$root/scripts/linkcache.sh' '$cache/test-binaries'" "${packages[@]}"
 	# Check only the packages with the most concurrency for races. make test-full
 	# checks all packages.
 	run_tests "race detector tests" "${race[@]}" -short \
