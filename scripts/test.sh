@@ -127,7 +127,8 @@ test)
 	build_binaries
 	list=$(list_packages)
 	mapfile -t packages <<<"$list"
-	run_tests "unit and integration tests" -p 4 \
+	# Three packages keep two cores busy. With more, the run takes longer.
+	run_tests "unit and integration tests" -p 3 \
 		-toolexec "'$root/scripts/linkcache.sh' '$cache/test-binaries'" "${packages[@]}"
 	# Check only the packages with the most concurrency for races. make test-full
 	# checks all packages.
