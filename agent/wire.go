@@ -262,8 +262,7 @@ func wireLoops(cfg Config, network netconf.Network, s services) (*Agent, error) 
 
 	a := &Agent{
 		dir: s.dir, publicDir: s.publicDir, node: s.node, journal: s.journal, client: s.client,
-		dispatcher: s.dispatcher,
-		cfg:        cfg, appStore: s.appStore, isolation: s.isolation,
+		dispatcher: s.dispatcher, cfg: cfg, appStore: s.appStore, isolation: s.isolation,
 		tasks: []loop.Task{
 			heartbeats, watcher, fetcher, sampler, s.apps, s.ingress, s.data.databases, s.data.volumes,
 			s.builder, upgrades, tunnels,
