@@ -33,6 +33,9 @@ func TestUnreachablePairsAreReported(t *testing.T) {
 	f.step("forwarded port", func() {
 		edge.Host.NAT.ForwardPort("udp", api.DefaultMeshListenPort)
 		f.waitForApp(edge, "shop", "1")
+		// Traffic flows before the server learns of it. The next step must not see the
+		// status from the previous one.
+		f.waitForTunnel(edge, home, api.PeerConnected, "")
 		if got, want := f.nodeMesh(edge).Endpoint, edge.Host.NAT.IP+":51820"; got != want {
 			t.Errorf("detected endpoint = %s, want %s", got, want)
 		}
