@@ -49,9 +49,10 @@ var badUpgrades = []badUpgrade{
 		state: api.UpgradeRolledBack, reason: "within 10s",
 	},
 	{
-		name: "cannot connect", env: []string{shortTimeout},
+		// The timeout also limits each download attempt, and the real agent is large.
+		name: "cannot connect", env: []string{"BECKON_UPGRADE_TIMEOUT=30s"},
 		setup: func(n *fleetNode, version, _ string) { n.proxy.Faults.InjectAll(onlyVersion(version, faultnet.Abort)) },
-		state: api.UpgradeRolledBack, reason: "within 10s.*502",
+		state: api.UpgradeRolledBack, reason: "within 30s.*502",
 	},
 	{
 		name: "crashes after its first heartbeat", env: []string{"BECKON_UPGRADE_TRIAL_PERIOD=30s"},
