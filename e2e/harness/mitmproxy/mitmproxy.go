@@ -38,8 +38,10 @@ type Proxy struct {
 	server *http.Server
 	next   http.RoundTripper
 
-	mu      sync.Mutex
-	traffic bytes.Buffer
+	mu sync.Mutex
+	// traffic has one element per write. Growing a single buffer would stall a large
+	// download for seconds under the race detector.
+	traffic [][]byte
 }
 
 // New serves l until the test ends and connects to the server with dial. Like
@@ -95,14 +97,15 @@ func New(
 func (p *Proxy) Traffic() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.traffic.String()
+	return string(bytes.Join(p.traffic, nil))
 }
 
 // Write appends to the recorded traffic.
 func (p *Proxy) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.traffic.Write(b)
+	p.traffic = append(p.traffic, bytes.Clone(b))
+	return len(b), nil
 }
 
 // RoundTrip forwards r to the server and records the exchange.
