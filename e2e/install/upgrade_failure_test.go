@@ -49,10 +49,11 @@ var badUpgrades = []badUpgrade{
 		state: api.UpgradeRolledBack, reason: "within 10s",
 	},
 	{
-		// The timeout also limits each download attempt, and the real agent is large.
-		name: "cannot connect", env: []string{"BECKON_UPGRADE_TIMEOUT=30s"},
+		// The timeout also limits each download attempt. Under the race detector, the
+		// proxy takes longer than shortTimeout to forward the real agent.
+		name: "cannot connect", env: []string{"BECKON_UPGRADE_TIMEOUT=45s"},
 		setup: func(n *fleetNode, version, _ string) { n.proxy.Faults.InjectAll(onlyVersion(version, faultnet.Abort)) },
-		state: api.UpgradeRolledBack, reason: "within 30s.*502",
+		state: api.UpgradeRolledBack, reason: "within 45s.*502",
 	},
 	{
 		name: "crashes after its first heartbeat", env: []string{"BECKON_UPGRADE_TRIAL_PERIOD=30s"},
