@@ -77,7 +77,7 @@ func alertRuleCommand() *urfave.Command {
 				ArgsUsage:   "KIND",
 				Flags: []urfave.Flag{
 					&urfave.BoolFlag{Name: "enable", Usage: "Enable the rule"},
-					&urfave.BoolFlag{Name: "disable", Usage: "Disable the rule and close its alerts"},
+					&urfave.BoolFlag{Name: "disable", Usage: "Disable the rule and resolve its alerts"},
 					&urfave.DurationFlag{
 						Name: "delay", DefaultText: "unchanged", Usage: "Fire once a problem has lasted `DURATION`",
 					},

@@ -62,8 +62,9 @@ in it that are named beckon-agent or beckon-agent-linux-ARCH are uploaded. Uploa
 a binary again repairs the server's copy.`,
 				Flags: []urfave.Flag{
 					&urfave.StringFlag{
-						Name:  "version",
-						Usage: "`VERSION` that the binaries report, if it was not embedded at build time",
+						Name: "version",
+						Usage: "`VERSION` that the binaries print with --version; " +
+							"needed only if it cannot be read from the files",
 					},
 				},
 				Action: apiAction(addRelease),

@@ -48,7 +48,8 @@ fixing a DNS record. By default, it runs on every node that has ingress enabled.
 			{
 				Name:  "ca",
 				Usage: "Print the root certificate of a node's internal CA",
-				Description: `Clients must trust this certificate to use the node's routes with "tls: internal":
+				Description: `Routes that set "tls: internal" use certificates from this CA, so their clients must
+trust it:
 
   beckon route ca web-1 > root.crt
   curl --cacert root.crt https://shop.internal`,

@@ -63,8 +63,8 @@ database. Apps receive them as environment variables.`,
 				Description: `Use this if the encryption key may have been exposed. The old key can still decrypt
 older copies of the database, so also change any secrets that they contain.
 
-The encryption key is itself encrypted with a key from the server's key file (secret.key
-by default). Normally, this command replaces the key in that file too.
+The encryption key is stored in the database, protected by a second key in the server's
+key file (secret.key by default). Normally, this command replaces both keys.
 
 If the server uses PostgreSQL and was started with --storage, other servers may have
 their own copies of the key file, so this command does not change the file. Update it

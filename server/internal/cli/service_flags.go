@@ -53,9 +53,8 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
-			Usage: "Publish an app port on the node; `MAPPING` is [IP:]NODE_PORT:APP_PORT[/udp], " +
-				"or IP:NODE_PORT for the first unmapped --port. " +
-				"An unmapped --port gets a free port on 127.0.0.1, unless a route uses it. " +
+			Usage: "Publish an app port on the node; `MAPPING` is [IP:]NODE_PORT:APP_PORT[/udp]. " +
+				"With only IP:NODE_PORT, the app port is the first --port that no earlier --publish has used. " +
 				"Use \"\" to remove all mappings",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{

@@ -62,8 +62,9 @@ download, the join command is written there instead. The token can be used once 
 cannot be retrieved later.
 
 With --kubernetes, the install command is a Helm command that connects a Kubernetes
-cluster. With --replaces NODE, the Helm command upgrades the existing Helm release of
-the cluster NODE, and --tier, --namespace and --release default to that cluster's values.
+cluster. To reconnect a cluster, also pass its name to --replaces. The Helm command then
+upgrades that cluster's existing release, and --tier, --namespace and --release default
+to the cluster's current values.
 
 ` + kubeTierHelp,
 		Flags: append([]urfave.Flag{

@@ -68,7 +68,7 @@ func applyServiceSettings(c *urfave.Context, envFile string) error {
 }
 
 // AsDataOwner runs fn as the owner of the data directory if the process is root.
-// Otherwise fn could create files there that the server cannot open, such as
+// If fn ran as root, it could create files that the server cannot open, such as
 // SQLite's write-ahead log. Callers must open any user-specified files first,
 // because the owner may not have access to them.
 func AsDataOwner[T any](c *urfave.Context, fn func() (T, error)) (result T, err error) {

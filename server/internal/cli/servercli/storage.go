@@ -12,7 +12,7 @@ func StorageFlags() []urfave.Flag {
 	return withEnvVars([]urfave.Flag{
 		&urfave.StringFlag{
 			Name: "storage",
-			Usage: "Store uploaded files and images in `LOCATION`, a directory or " +
+			Usage: "`LOCATION` of uploaded files and images: a directory or " +
 				"s3://BUCKET/PREFIX; several servers can share it",
 			DefaultText: "the data directory",
 		},
