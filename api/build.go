@@ -58,12 +58,12 @@ type GitCommit struct {
 }
 
 // A BuildTask produces one image. It either builds a service for one platform on a
-// node, or mirrors a service's image on the server.
+// node, or mirrors a service's image (copies it into the built-in registry).
 type BuildTask struct {
 	ID      string     `json:"id"`
 	Service string     `json:"service"`
 	State   BuildState `json:"state"`
-	// Platform to build for. Omitted when mirroring.
+	// Platform to build for. Omitted if the task copies an existing image.
 	Platform string `json:"platform,omitempty"`
 	// Reference of the image to mirror. Omitted when building.
 	MirrorOf string `json:"mirror_of,omitempty"`

@@ -2,9 +2,9 @@ package api
 
 import "slices"
 
-// Capabilities that an agent can declare in [Hello]. A capability describes what
-// the agent implements; its [Tier] (privilege level) determines what it allows.
-// See PROTOCOL.md, "Compatibility".
+// Capabilities that an agent can declare in [Hello]. Capabilities describe what the
+// agent implements. The node's [Tier] (privilege level) determines what the server
+// may ask it to do. See PROTOCOL.md, "Compatibility".
 const (
 	// CapabilityConfigDigest means that the agent applies a [Config] and reports
 	// its digest in heartbeats.
@@ -15,18 +15,18 @@ const (
 	CapabilityReleaseInfo = "release-info"
 	// CapabilitySelfStats means that the agent reports its own resource usage.
 	CapabilitySelfStats = "self-stats"
-	// CapabilityLinkCapabilities means that the agent reports which of the
+	// CapabilityTransportStatus means that the agent reports which of the
 	// [Transports] for receiving notifications works on its network path.
-	CapabilityLinkCapabilities = "link-capabilities"
+	CapabilityTransportStatus = "link-capabilities"
 	// CapabilityAppServices means that the agent supports apps that consist of
 	// services: it obtains an [AppSpec] from the [AckResponse], fails on any
-	// setting that it does not implement, and honors the services of a
-	// [ServicesPayload].
+	// setting that it does not implement, and applies a command only to the
+	// services that its [ServicesPayload] lists.
 	CapabilityAppServices = "app-services"
 	// CapabilityAppVolumes means that the agent deletes volumes on request.
 	CapabilityAppVolumes = "app-volumes"
-	// CapabilityNodeValues means that the agent sets the variables of
-	// [Service.NodeEnv] from [DeployPayload.NodeValues].
+	// CapabilityNodeValues means that the agent can set environment variables from
+	// the node's name, ID and labels. See [Service.NodeEnv].
 	CapabilityNodeValues = "node-values"
 	// CapabilityIngress means that the agent applies a [RoutesDocument], supports
 	// [Service.Routes] and runs the [SyncRoutes] command.
@@ -52,7 +52,7 @@ const (
 // KubeCapabilities returns the capabilities of this release's Kubernetes agent.
 func KubeCapabilities() []string {
 	return []string{
-		CapabilityConfigDigest, CapabilityReleaseInfo, CapabilitySelfStats, CapabilityLinkCapabilities,
+		CapabilityConfigDigest, CapabilityReleaseInfo, CapabilitySelfStats, CapabilityTransportStatus,
 		CapabilityChunkedSync,
 	}
 }
@@ -61,7 +61,7 @@ func KubeCapabilities() []string {
 func Capabilities() []string {
 	return []string{
 		CapabilityConfigDigest, CapabilityDiagnostics, CapabilityReleaseInfo, CapabilitySelfStats,
-		CapabilityLinkCapabilities, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
+		CapabilityTransportStatus, CapabilityAppServices, CapabilityAppVolumes, CapabilityNodeValues,
 		CapabilityIngress, CapabilityDatabases, CapabilityBackups, CapabilityRegistry, CapabilityBuilds,
 		CapabilityUpgrade, CapabilityMesh,
 	}

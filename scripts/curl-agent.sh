@@ -3,9 +3,9 @@
 # conformance profile and is meant to be read alongside PROTOCOL.md. Quoted
 # titles in the comments refer to sections of that document.
 #
-# Usage: curl-agent.sh [--leave] https://HOST:PORT STATE_DIR [TOKEN PIN]
+# Usage: curl-agent.sh [--leave] https://HOST:PORT STATE_DIR [TOKEN CA_SHA256]
 #
-# TOKEN and PIN are needed only to join. With --leave, SIGTERM or SIGINT removes
+# TOKEN and CA_SHA256 are needed only to join. With --leave, SIGTERM or SIGINT removes
 # the node from the fleet. The script exits with 77 if the node is revoked.
 #
 # For each command, the agent runs the executable named by CURL_AGENT_HOOK with
@@ -580,7 +580,7 @@ main() {
 		shift
 	fi
 	if [[ ! ${1-} =~ ^https://([^/]+)/?$ || ! ${2-} ]]; then
-		die "usage: $0 [--leave] https://HOST:PORT STATE_DIR [TOKEN PIN]" 2
+		die "usage: $0 [--leave] https://HOST:PORT STATE_DIR [TOKEN CA_SHA256]" 2
 	fi
 	address=${BASH_REMATCH[1]}
 	state_dir=$2

@@ -41,7 +41,7 @@ import (
 //	start-proxy                    start mitmproxy, recording to mitm.flows (make test-full only)
 //	require-full [TOOL...]         run only in make test-full, and require the tools
 //
-// $AGENTS, $OPERATORS and $PROXY are free listen addresses for the agent API,
+// $AGENT_ADDR, $OPERATOR_ADDR and $PROXY are free listen addresses for the agent API,
 // the operator API and mitmproxy.
 func TestTranscripts(t *testing.T) {
 	testenv.Tools(t, "bash", "curl", "jq", "openssl", "script")
@@ -86,10 +86,10 @@ func setup(e *testscript.Env, binDir string) error {
 	e.Setenv("PATH", binDir+string(os.PathListSeparator)+os.Getenv("PATH"))
 	e.Setenv("HOME", e.WorkDir)
 	e.Setenv("GORACE", proc.RaceOptions)
-	e.Setenv("AGENTS", proc.FreeAddr(t))
-	e.Setenv("OPERATORS", proc.FreeAddr(t))
+	e.Setenv("AGENT_ADDR", proc.FreeAddr(t))
+	e.Setenv("OPERATOR_ADDR", proc.FreeAddr(t))
 	e.Setenv("PROXY", proc.FreeAddr(t))
-	e.Setenv("BECKON_URL", "http://"+e.Getenv("OPERATORS"))
+	e.Setenv("BECKON_URL", "http://"+e.Getenv("OPERATOR_ADDR"))
 	e.Setenv("BECKON_TOKEN", "")
 	e.Setenv("BECKON_NO_DATABASES", "1")
 	e.Setenv("BECKON_NO_MESH", "1")
@@ -263,7 +263,7 @@ func cmdStartServer(ts *testscript.TestScript, neg bool, args []string) {
 		return
 	}
 	p := launch(ts, "server", "beckon", "server", "--data", "srv", "--no-resolve-images",
-		"--agent-listen", ts.Getenv("AGENTS"), "--operator-listen", ts.Getenv("OPERATORS"))
+		"--agent-listen", ts.Getenv("AGENT_ADDR"), "--operator-listen", ts.Getenv("OPERATOR_ADDR"))
 	cmdWaitMatch(ts, false, []string{"msg=serving", "server.err"})
 	if strings.Contains(p.Stdout(), "operator token") {
 		cmdCapture(ts, false, []string{"BECKON_TOKEN", `^operator token: (\S+)$`, "server.out"})
@@ -277,7 +277,7 @@ func startTwoServers(ts *testscript.TestScript) {
 	if s.fleet == nil {
 		s.fleet = testfleet.New(s.t, testfleet.Config{
 			BinDir: s.binDir, DataDir: ts.MkAbs("srv"),
-			AgentAddr: ts.Getenv("AGENTS"), OperatorAddr: ts.Getenv("OPERATORS"),
+			AgentAddr: ts.Getenv("AGENT_ADDR"), OperatorAddr: ts.Getenv("OPERATOR_ADDR"),
 		})
 	}
 	s.fleet.Start("")
@@ -322,7 +322,7 @@ func cmdStartProxy(ts *testscript.TestScript, neg bool, args []string) {
 	cmdRequireFull(ts, false, []string{"mitmdump"})
 	host, port, err := net.SplitHostPort(ts.Getenv("PROXY"))
 	ts.Check(err)
-	launch(ts, "proxy", "mitmdump", "--mode", "reverse:https://"+ts.Getenv("AGENTS"),
+	launch(ts, "proxy", "mitmdump", "--mode", "reverse:https://"+ts.Getenv("AGENT_ADDR"),
 		"--ssl-insecure", "--listen-host", host, "--listen-port", port,
 		"--set", "confdir=mitm", "--save-stream-file", "mitm.flows")
 	ts.Check(wait.Until(wait.Timeout, func() error {

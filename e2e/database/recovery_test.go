@@ -217,7 +217,7 @@ func TestCopyIsRetriedAfterStorageOutage(t *testing.T) {
 	orders := api.DatabaseRequest{Database: "orders"}
 	db := testfleet.Must(b.Server, api.GetDatabase, orders)
 	if db.Backups.LastBackupAt == nil || db.Backups.LastCopyAt != nil || len(db.Warnings) == 0 {
-		t.Fatalf("database = %+v, want a backup without a copy, and a warning", db)
+		t.Fatalf("database = %+v, want a backup that exists only on the node, and a warning", db)
 	}
 	s3.Start()
 	wait.For(t, "the copy", func() error {

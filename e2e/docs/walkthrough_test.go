@@ -23,7 +23,7 @@ func TestProtocolWalkthrough(t *testing.T) {
 	token := testfleet.Must(fleet, api.CreateJoinToken, api.CreateJoinTokenRequest{AutoApprove: true})
 
 	wrongPin := strings.Repeat("0", 64)
-	out, err := runScript(t, doc.Block("test: trust"), "AGENT_URL="+token.URL, "PIN="+wrongPin)
+	out, err := runScript(t, doc.Block("test: trust"), "AGENT_URL="+token.URL, "CA_SHA256="+wrongPin)
 	if err == nil {
 		t.Errorf("trust example accepted the wrong pin:\n%s", out)
 	}
@@ -33,7 +33,7 @@ func TestProtocolWalkthrough(t *testing.T) {
 	script := strings.Join([]string{
 		doc.Block("test: trust"), doc.Block("test: join"), queueCommand, doc.Block("test: command"),
 	}, "\n")
-	out, err = runScript(t, script, "AGENT_URL="+token.URL, "PIN="+token.CASHA256,
+	out, err = runScript(t, script, "AGENT_URL="+token.URL, "CA_SHA256="+token.CASHA256,
 		"TOKEN="+token.Token, "BECKON_URL="+fleet.URL, "BECKON_TOKEN="+fleet.Token)
 	if err != nil {
 		t.Fatalf("walkthrough: %v\n%s", err, out)

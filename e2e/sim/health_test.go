@@ -12,8 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/e2e/harness/testenv"
 )
 
-// A container whose stats request hangs does not hide the others, and a node
-// without containers requests no stats.
+// If one container's stats request hangs, the other containers' metrics are still
+// reported. A node without containers requests no stats.
 func TestHeartbeatReportsInstanceMetrics(t *testing.T) {
 	t.Parallel()
 	for name, containers := range map[string][]string{

@@ -12820,7 +12820,8 @@ components:
         - buildpacks
     BuildTask:
       description: A BuildTask produces one image. It either builds a service for
-        one platform on a node, or mirrors a service's image on the server.
+        one platform on a node, or mirrors a service's image (copies it into the built-in
+        registry).
       type: object
       required:
         - id
@@ -12835,7 +12836,8 @@ components:
           $ref: '#/components/schemas/BuildState'
         platform:
           type: string
-          description: Platform to build for. Omitted when mirroring.
+          description: Platform to build for. Omitted if the task copies an existing
+            image.
         mirror_of:
           type: string
           description: Reference of the image to mirror. Omitted when building.

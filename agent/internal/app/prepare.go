@@ -229,7 +229,7 @@ func (w *worker) portUsage(instances []workload.Instance) plan.PortUsage {
 	for _, inst := range instances {
 		usage.Previous[desired.Slot{Service: inst.Service, Replica: inst.Replica}.Name()] = inst.Ports
 		if (plan.Instance{Instance: inst}).Up() {
-			usage.Held = append(usage.Held, inst.Ports...)
+			usage.BoundByApp = append(usage.BoundByApp, inst.Ports...)
 		}
 	}
 	for _, other := range w.m.allWorkers() {

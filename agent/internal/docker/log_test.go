@@ -31,6 +31,7 @@ func TestLog(t *testing.T) {
 		testLogsUnavailable(t, d, create("--log-driver=none", image, "echo", "x"))
 	})
 	t.Run("long and binary lines", func(t *testing.T) {
+		// The raw command prints escape codes, invalid UTF-8 and a long line.
 		testLogSanitizing(t, d, create(image, "echo", strings.Repeat("é", 20_000), "raw", "echo-stderr", "end"))
 	})
 	t.Run("terminal", func(t *testing.T) {

@@ -18,20 +18,20 @@ func TestMeter(t *testing.T) {
 		t.Fatal(err)
 	}
 	meter := hostinfo.Meter{Root: root, Dir: filepath.Join(root, "none")}
-	long := "\ncpu0 1 2 3 4\nintr " + strings.Repeat("0 ", 5000)
+	otherLines := "\ncpu0 1 2 3 4\nintr " + strings.Repeat("0 ", 5000)
 	for _, tt := range []struct{ name, stat, meminfo, want string }{
 		{"empty files", "", "", `{}`},
 		{
-			"first reading", "cpu  100 0 100 700 100 0 0 0 50 0" + long,
+			"first reading", "cpu  100 0 100 700 100 0 0 0 50 0" + otherLines,
 			"MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n", `{"mem_used":614400}`,
 		},
 		{
-			"25% busy", "cpu  110 5 105 740 120 0 0 0 50 0" + long,
+			"25% busy", "cpu  110 5 105 740 120 0 0 0 50 0" + otherLines,
 			"MemTotal: 1000 kB\nMemAvailable: 0 kB\n", `{"cpu_pct":25,"mem_used":1024000}`,
 		},
-		{"no elapsed ticks", "cpu  110 5 105 740 120 0 0 0 50 0" + long, "MemTotal: 1000 kB\nMemFree: 1 kB\n", `{}`},
+		{"no elapsed ticks", "cpu  110 5 105 740 120 0 0 0 50 0" + otherLines, "MemTotal: 1000 kB\nMemFree: 1 kB\n", `{}`},
 		{
-			"100% busy", "cpu  200 5 115 740 120 0 0 0 50 0" + long,
+			"100% busy", "cpu  200 5 115 740 120 0 0 0 50 0" + otherLines,
 			"MemTotal: 1000 kB\nMemAvailable: 2000 kB\n", `{"cpu_pct":100}`,
 		},
 		{"idle", "cpu  200 5 115 840 120 0 0 0 50 0", "MemAvailable: 2000 kB\n", `{"cpu_pct":0}`},

@@ -13,7 +13,8 @@ import (
 
 type services = map[string]api.Service
 
-// revision returns a revision in which each service's image is its config hash.
+// revision returns a revision that uses each service's image name as its config
+// hash, so changing the image changes the configuration.
 func revision(t *testing.T, s services) *desired.Revision {
 	t.Helper()
 	rev := &desired.Revision{Spec: api.AppSpec{Services: s}}
@@ -72,11 +73,13 @@ func TestPlanFirstStepsOfADeploy(t *testing.T) {
 		"shared": {
 			services{"a": {Mounts: data}}, services{"a": {Mounts: data}, "b": {Mounts: data}}, "create b.1",
 		},
-		"inner mount": {services{"a": {Mounts: dir}}, services{"b": {Mounts: inDir}}, stopOldFirst},
-		"port":        {services{"a": {Ports: port}}, services{"b": {Ports: port}}, stopOldFirst},
-		"protocol":    {services{"a": {Ports: port}}, services{"b": {Ports: udp}}, "create b.1"},
-		"name":        {services{"a": {Container: named}}, services{"b": {Container: named}}, stopOldFirst},
-		"address":     {services{"a": {Networks: fixedIP}}, services{"b": {Networks: fixedIP}}, stopOldFirst},
+		"subdirectory of the old mount": {
+			services{"a": {Mounts: dir}}, services{"b": {Mounts: inDir}}, stopOldFirst,
+		},
+		"port":     {services{"a": {Ports: port}}, services{"b": {Ports: port}}, stopOldFirst},
+		"protocol": {services{"a": {Ports: port}}, services{"b": {Ports: udp}}, "create b.1"},
+		"name":     {services{"a": {Container: named}}, services{"b": {Container: named}}, stopOldFirst},
+		"address":  {services{"a": {Networks: fixedIP}}, services{"b": {Networks: fixedIP}}, stopOldFirst},
 	} {
 		app := desired.App{Current: revision(t, tc.old), Pending: revision(t, tc.next)}
 		if got := formatSteps(Plan(app, running(app.Current))); got != tc.want {
@@ -149,11 +152,19 @@ func TestSlotsAssignsPorts(t *testing.T) {
 		usage PortUsage
 		want  []int
 	}{
-		"new":       {PortUsage{}, []int{2, 3}},
-		"retained":  {PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(2)}}, []int{3, 2}},
-		"held":      {PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(1)}, Held: hostPort(1)}, []int{2, 1}},
-		"taken":     {PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(1)}}, []int{2, 3}},
-		"reserved":  {PortUsage{Reserved: hostPort(2)}, []int{3, 4}},
+		"new": {PortUsage{}, []int{2, 3}},
+		"previous port is free": {
+			PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(2)}}, []int{3, 2},
+		},
+		"previous port is bound by this app": {
+			PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(1)}, BoundByApp: hostPort(1)}, []int{2, 1},
+		},
+		"previous port is bound by another process": {
+			PortUsage{Previous: map[string][]api.Port{"a.2": hostPort(1)}}, []int{2, 3},
+		},
+		"port is assigned to another app": {
+			PortUsage{Reserved: hostPort(2)}, []int{3, 4},
+		},
 		"exhausted": {PortUsage{Reserved: append(hostPort(2), hostPort(3)...)}, nil},
 	} {
 		slots, err := Slots(spec, tc.usage, isFree)

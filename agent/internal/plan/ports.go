@@ -19,11 +19,11 @@ const (
 
 // PortUsage describes the ports of a node.
 type PortUsage struct {
-	Previous map[string][]api.Port // the app's earlier assignments, by slot name
-	Held     []api.Port            // bound by the app's running instances
-	Reserved []api.Port            // assigned to other apps, running or not
-	Active   map[string][]api.Port // the part of Reserved that is in use, by app
-	Seed     int                   // nonnegative offset at which to start searching
+	Previous   map[string][]api.Port // the app's earlier assignments, by slot name
+	BoundByApp []api.Port            // bound by the app's running instances
+	Reserved   []api.Port            // assigned to other apps, running or not
+	Active     map[string][]api.Port // the part of Reserved that is in use, by app
+	Seed       int                   // nonnegative offset at which to start searching
 }
 
 // Slots returns a slot (the desired state of one replica) for every replica in spec,
@@ -53,7 +53,7 @@ func Slots(spec api.AppSpec, usage PortUsage, isFree func(api.Port) bool) ([]des
 	claim := func(port *api.Port, number int) {
 		candidate := *port
 		candidate.Published, candidate.PublishedEnd = number, 0
-		if !overlapsAny(candidate, taken) && (overlapsAny(candidate, usage.Held) || isFree(candidate)) {
+		if !overlapsAny(candidate, taken) && (overlapsAny(candidate, usage.BoundByApp) || isFree(candidate)) {
 			*port, taken = candidate, append(taken, candidate)
 		}
 	}
@@ -86,7 +86,7 @@ func Slots(spec api.AppSpec, usage PortUsage, isFree func(api.Port) bool) ([]des
 func CheckPorts(slots []desired.Slot, usage PortUsage, isFree func(api.Port) bool) error {
 	for _, slot := range slots {
 		for _, port := range slot.Ports {
-			if slot.Stopped || slot.Completed || overlapsAny(port, usage.Held) {
+			if slot.Stopped || slot.Completed || overlapsAny(port, usage.BoundByApp) {
 				continue
 			}
 			if user := usage.userOf(port, isFree); user != "" {

@@ -10,6 +10,10 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
+// observedDeployment is a deployment's report together with the fields that identify
+// it to a server that does not expect it.
+type observedDeployment = api.UnexpectedDeployment
+
 // serverView is the agent's copy of what the server has recorded about this node's
 // deployments and volumes. The agent uses it to report only changes. The maps are
 // keyed by deployment ID.
@@ -18,7 +22,7 @@ type serverView struct {
 	asOf   time.Time       // server time of the last reset; zero before the first
 	active map[string]bool // deployments that the server expects on this node
 	// reported holds the last report of each deployment, whether expected or not.
-	reported map[string]api.UnexpectedDeployment
+	reported map[string]observedDeployment
 
 	progress   map[string]string // last reported message of each deploy in progress
 	progressAt time.Time         // when progress was last reported
@@ -32,14 +36,14 @@ type serverView struct {
 func (v *serverView) reset(active []string, asOf time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.asOf, v.active, v.reported = asOf, map[string]bool{}, map[string]api.UnexpectedDeployment{}
+	v.asOf, v.active, v.reported = asOf, map[string]bool{}, map[string]observedDeployment{}
 	v.progress = map[string]string{}
 	if v.hadVolumes { // otherwise a reconnecting fleet would send many empty reports
 		v.volumes = nil
 	}
 	for _, id := range active {
 		v.active[id] = true
-		v.reported[id] = api.UnexpectedDeployment{DeploymentReport: api.DeploymentReport{DeploymentID: id}}
+		v.reported[id] = observedDeployment{DeploymentReport: api.DeploymentReport{DeploymentID: id}}
 	}
 }
 
@@ -61,10 +65,10 @@ func (v *serverView) diff(asOf time.Time, observed app.Observation) (r api.Repor
 		return r
 	}
 	r.AsOf = &asOf
-	add := func(deployment api.UnexpectedDeployment) {
+	add := func(deployment observedDeployment) {
 		if v.active[deployment.DeploymentID] {
 			r.Deployments = append(r.Deployments, deployment.DeploymentReport)
-		} else if deployment.Validate() == nil { // skip deployments with corrupt labels
+		} else if deployment.Validate() == nil { // fails if the container labels are invalid
 			r.UnexpectedDeployments = append(r.UnexpectedDeployments, deployment)
 		}
 	}
@@ -112,7 +116,7 @@ func (v *serverView) markReported(r api.Report) {
 			v.progress[d.DeploymentID], v.progressAt = d.Message, time.Now()
 			continue
 		}
-		deployments = append(deployments, api.UnexpectedDeployment{DeploymentReport: d})
+		deployments = append(deployments, observedDeployment{DeploymentReport: d})
 	}
 	for _, deployment := range deployments {
 		v.reported[deployment.DeploymentID] = deployment

@@ -28,7 +28,7 @@ type fixture struct {
 	diskPercent int64 // percent used on node a; 0 means no measurement
 }
 
-func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, fn func(*testing.T, *fixture)) {
 	t.Helper()
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Fleet: fleet, t: t}
@@ -126,7 +126,7 @@ func onNodeA(image string) api.AppDefinition {
 }
 
 func TestClusterOffline(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.JoinCluster(t, "prod", 2).Heartbeat(t, api.HeartbeatRequest{})
 		f.expectNotifications("Node prod is offline")
 		if got := f.list(api.AlertFiring); len(got) != 1 || !strings.Contains(got[0].Remedy, "pod") {
@@ -136,7 +136,7 @@ func TestClusterOffline(t *testing.T) {
 }
 
 func TestNodeOffline(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.online = nil
 		f.expectNotifications("2 nodes are offline")
 		f.restart()
@@ -167,7 +167,7 @@ func TestNodeOffline(t *testing.T) {
 }
 
 func TestStaleStateDoesNotFireAfterDowntime(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for _, restart := range []bool{true, false} { // false: the machine was suspended
 			f.Exec(t, `UPDATE nodes SET online = FALSE WHERE name = 'a'`)
 			f.Clock.Advance(time.Hour)
@@ -183,7 +183,7 @@ func TestStaleStateDoesNotFireAfterDowntime(t *testing.T) {
 }
 
 func TestDiskNearlyFull(t *testing.T) {
-	eachDB(t, func(_ *testing.T, f *fixture) {
+	forEachBackend(t, func(_ *testing.T, f *fixture) {
 		f.diskPercent = 89
 		f.expectNotifications()
 		f.diskPercent = 90
@@ -199,7 +199,7 @@ func TestDiskNearlyFull(t *testing.T) {
 }
 
 func TestMissingDiskSamplesDoNotResetAlertDelay(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.must(f.Alerts.UpdateRule(t.Context(),
 			api.UpdateAlertRuleRequest{Kind: api.AlertDiskNearlyFull, DelayS: new(90)}))
 		for _, f.diskPercent = range []int64{95, 0, 0, 95, 0} {
@@ -210,7 +210,7 @@ func TestMissingDiskSamplesDoNotResetAlertDelay(t *testing.T) {
 }
 
 func TestAppUnhealthy(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		id := f.deploy(onNodeA("shop:1"), api.OutcomeSucceeded)
 		f.expectNotifications()
 		report := func(state api.DeploymentState) {
@@ -246,7 +246,7 @@ func TestAppUnhealthy(t *testing.T) {
 }
 
 func TestRolloutFailed(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const (
 			failed     = "Rollout of shop revision 1 failed: the update failed on every node"
 			rolledBack = "Rollout of shop revision 3 failed and triggered a rollback to revision 2"
@@ -276,7 +276,7 @@ func TestRolloutFailed(t *testing.T) {
 }
 
 func TestRolloutAlertAfterRestoreWaitsForFleetResume(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deploy(onNodeA("shop:1"), api.OutcomeFailed)
 		f.must(nil, f.Controller.Reconcile(t.Context()))
 		f.simulateRestore()

@@ -10,7 +10,7 @@ import (
 )
 
 func TestIngressDown(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const title = "Ingress is down on a"
 		f.must(f.Alerts.UpdateRule(t.Context(), api.UpdateAlertRuleRequest{Kind: api.AlertIngressDown, DelayS: new(0)}))
 		r := api.IngressReport{Settings: api.IngressSettings{Enabled: true}, Health: &api.IngressHealth{}}
@@ -34,7 +34,7 @@ func TestIngressDown(t *testing.T) {
 }
 
 func TestCertificateFailing(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const title = "A certificate is missing or expiring on a"
 		rule := api.UpdateAlertRuleRequest{Kind: api.AlertCertificateFailing, DelayS: new(0)}
 		f.must(f.Alerts.UpdateRule(t.Context(), rule))

@@ -7,7 +7,7 @@ import (
 )
 
 func TestInventoryStaleAlertFiresAndResolves(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const title = "The inventory is stale on prod"
 		f.must(f.Alerts.UpdateRule(t.Context(),
 			api.UpdateAlertRuleRequest{Kind: api.AlertInventoryStale, DelayS: new(0)}))

@@ -8,7 +8,7 @@ import (
 )
 
 func TestMeshDown(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const title = "The mesh is down on b"
 		f.must(f.Alerts.UpdateRule(t.Context(), api.UpdateAlertRuleRequest{Kind: api.AlertMeshDown, DelayS: new(0)}))
 		f.a.PutIngress(t, api.IngressSettings{Enabled: true})

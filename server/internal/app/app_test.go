@@ -13,7 +13,7 @@ import (
 )
 
 func TestStopStartRemove(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.deploySuccessfully()
 		f.finish(try(f.Apps.Stop(f.ctx, wholeApp)), failed)
 		f.wantState(d.ID, api.DeploymentRunning, "")
@@ -42,7 +42,7 @@ func TestStopStartRemove(t *testing.T) {
 }
 
 func TestStopSelectsServicesAndNodes(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployWithResult(fromCompose(`services: {web: {image: web}, db: {image: db}}`), deployed)
 		f.join("node-2")
 		f.join("idle")
@@ -61,7 +61,7 @@ func TestStopSelectsServicesAndNodes(t *testing.T) {
 }
 
 func TestUndeployedApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.put(appWithPlacement(api.Placement{Node: "nobody"})).wantError(t, api.NotFound, `node "nobody"`)
 		res := f.put(appWithImage("web:1")).must(t)
 		equal(t, "created", res.Created, true)
@@ -76,7 +76,7 @@ func TestUndeployedApp(t *testing.T) {
 }
 
 func TestPutDuringRemovalKeepsApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d, removal := f.deploySuccessfully(), f.remove(false)
 		equal(t, "created", f.put(appWithImage("web:1")).must(t).Created, false)
 		f.finish(removal, succeeded)
@@ -86,7 +86,7 @@ func TestPutDuringRemovalKeepsApp(t *testing.T) {
 }
 
 func TestRemovalFinishesWhenNoNodeHasTheApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.queueDeploy()
 		f.remove(false).must(t)
 		f.expireCommands()
@@ -109,7 +109,7 @@ func TestRemovalFinishesWhenNoNodeHasTheApp(t *testing.T) {
 }
 
 func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		agents := map[string]*servertest.Agent{"node-1": f.agent, "node-2": f.join("node-2")}
 		f.markOnline()
 		for _, d := range f.deploy(appWithPlacement(everywhere)).must(t).Items {
@@ -125,7 +125,7 @@ func TestRemovalFinishesAfterConcurrentResults(t *testing.T) {
 }
 
 func TestPlacement(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		equal(t, "default node", f.put(appWithPlacement(api.Placement{})).must(t).Placement.Node, "node-1")
 		f.remove(false).must(t)
 		ssd, limited := api.Labels{"site": "a", "disk": "ssd"}, api.Labels{"tier": "limited"}
@@ -168,7 +168,7 @@ func TestPlacement(t *testing.T) {
 }
 
 func TestListAppsAndDeployments(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.join("idle")
 		var ids []string // newest first
 		for _, name := range []string{"zoo", "api", "web"} {
@@ -200,7 +200,7 @@ func TestListAppsAndDeployments(t *testing.T) {
 }
 
 func TestAppStatus(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		want := func(summary string) {
 			t.Helper()
 			s := f.get().must(t).Status
@@ -241,7 +241,7 @@ func TestAppStatus(t *testing.T) {
 }
 
 func TestVolumes(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
 		data := api.VolumeStatus{App: "web", Key: "data", Location: "v1", SizeBytes: new(int64(7)), InUse: true}
 		unused := api.VolumeStatus{App: "web", Key: "old", Location: "v2"}
@@ -274,7 +274,7 @@ func TestVolumes(t *testing.T) {
 }
 
 func TestMalformedImageIsRejectedBeforeRollout(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		def := appWithImage("example/shop:")
 		const want = `image: invalid image reference "example/shop:"`
 		f.put(def).wantError(t, api.Invalid, want)

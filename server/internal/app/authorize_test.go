@@ -50,7 +50,7 @@ func wantDenied(t *testing.T, results map[string]error) {
 }
 
 func TestHostAccessNeedsAdmin(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		deployer := f.as(api.ScopeDeploy)
 		deployer.put(privileged()).wantError(t, api.InsufficientScope, "privileged")
 		deployer.deploy(fromCompose(`services: {web: {image: x, volumes: ["/:/host"]}}`)).
@@ -76,7 +76,7 @@ func TestHostAccessNeedsAdmin(t *testing.T) {
 }
 
 func TestGainingHostAccessWarnsAboutVolumes(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const warning = "written without host access"
 		omits(t, "warnings without volumes", f.plan(privileged()).must(t).Warnings, warning)
 		f.deploySuccessfully()
@@ -91,7 +91,7 @@ func TestGainingHostAccessWarnsAboutVolumes(t *testing.T) {
 // After an app with host access is removed, its volumes, its name and any deployment
 // left on a node still require the admin scope.
 func TestHostAccessOutlivesApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		deployer, found := f.as(api.ScopeDeploy), f.deployWithRecoveryData(privileged())
 		f.finish(f.remove(false), succeeded)
 		wantDenied(t, map[string]error{
@@ -112,7 +112,7 @@ func TestHostAccessOutlivesApp(t *testing.T) {
 }
 
 func TestAppLimitedToken(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d, volumeID, limited := f.deploySuccessfully(), f.reportVolume(), f.as(api.ScopeDeploy, "blog")
 		ctx := limited.ctx
 		for _, ref := range []string{"web", d.AppID, "nonexistent"} {
@@ -138,7 +138,7 @@ func TestAppLimitedToken(t *testing.T) {
 // Commands that an operator sends directly to a node, bypassing the app endpoints,
 // are still validated and authorized.
 func TestRawCommands(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.queueDeploy()
 		f.sendRawCommand("stop", api.ServicesPayload{AppID: "app_0", App: "web"}).wantError(t, api.Invalid, "app_id")
 		f.sendRawCommand("stop", api.ServicesPayload{AppID: d.AppID, App: "blog"}).wantError(t, api.Invalid, "app_id")
@@ -158,7 +158,7 @@ func TestRawCommands(t *testing.T) {
 // Environment values and command arguments are visible only to tokens that can
 // deploy, and are not stored in plain text. Secret files are never returned.
 func TestValuesAreConfidential(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
 		def := appWithService(api.Service{
 			Image: "web:2", Env: map[string]string{"PW": "hunter2"}, Command: []string{"run", "hunter2"},
@@ -194,7 +194,7 @@ func TestValuesAreConfidential(t *testing.T) {
 }
 
 func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		agent := f.JoinWith(t, api.CreateJoinTokenRequest{Name: "bash"}, api.JoinRequest{EncryptionKey: []byte{}})
 		login := api.PutRegistryLoginRequest{Host: "docker.io", Username: "ci", Password: "hunter2"}
 		try(f.Images.PutLogin(f.ctx, login)).must(t)
@@ -214,7 +214,7 @@ func TestNodeWithoutEncryptionKeyNeedsMutualTLS(t *testing.T) {
 }
 
 func TestRawDeploysAreConfidential(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		spec := appWithService(api.Service{Image: "x", Env: map[string]string{"PW": "hunter2"}}).Spec
 		raw := api.DeployPayload{DeploymentID: "dep_1", AppID: "app_1", App: "raw", Revision: 1, Spec: *spec}
 		stored := func() int {
@@ -249,7 +249,7 @@ func TestRawDeploysAreConfidential(t *testing.T) {
 }
 
 func TestLimitedTokenCannotRegainSecretSetByRollback(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		limited := f.as(api.ScopeDeploy, "web")
 		f.setSecret("one")
 		f.deployWithResult(appWithService(api.Service{Image: "x", Secrets: []string{"db"}}), deployed)
@@ -261,7 +261,7 @@ func TestLimitedTokenCannotRegainSecretSetByRollback(t *testing.T) {
 }
 
 func TestUploadsOfHostAccessAppsNeedAdmin(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		deployer, vpn, own := f.as(api.ScopeDeploy), privileged(), appWithImage("x")
 		for _, spec := range []*api.AppSpec{vpn.Spec, own.Spec} {
 			service := spec.Services["web"]
@@ -277,7 +277,7 @@ func TestUploadsOfHostAccessAppsNeedAdmin(t *testing.T) {
 }
 
 func TestUndeliverableSpecIsNotStored(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		def := fromCompose(`services: {a: &a {image: x, environment: [BIG]}, b: *a, c: *a}`)
 		def.Variables = map[string]string{"BIG": strings.Repeat("x", 500_000)}
 		f.put(def).wantError(t, api.SecretsTooLarge, "mounted files")

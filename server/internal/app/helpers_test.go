@@ -28,7 +28,7 @@ func newFixture(t *testing.T, fleet *servertest.Fleet) *fixture {
 	return f
 }
 
-func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(t, newFixture(t, fleet)) })
 }
 

@@ -30,7 +30,7 @@ func (f *fixture) loseApps() {
 }
 
 func TestOrphanLifecycle(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		other := f.onNode(f.join("node-2"))
 		for range 2 {
 			f.reportUnexpected(unexpectedReport("dep_1", "web"), unexpectedReport("dep_2", "mail")).must(t)
@@ -57,7 +57,7 @@ func TestOrphanLifecycle(t *testing.T) {
 }
 
 func TestOrphansAreLimited(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for _, corrupt := range []func(*api.UnexpectedDeployment){
 			func(u *api.UnexpectedDeployment) { u.AppID = "web" },
 			func(u *api.UnexpectedDeployment) { u.AppID = "" },
@@ -82,7 +82,7 @@ func TestOrphansAreLimited(t *testing.T) {
 }
 
 func TestRemoveOrphan(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.deploySuccessfully()
 		f.reportUnexpected(unexpectedReport("dep_1", "web"), unexpectedReport("dep_2", "web")).must(t)
 		try(f.Apps.RemoveOrphan(f.ctx, api.RemoveOrphanRequest{ID: d.ID})).wantError(t, api.NotFound, "")
@@ -98,7 +98,7 @@ func TestRemoveOrphan(t *testing.T) {
 }
 
 func TestAdoptRestoresApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		other := f.onNode(f.join("node-2"))
 		older := other.deployWithRecoveryData(appWithPlacement(api.Placement{Node: "node-2"}))
 		newer := f.deployWithRecoveryData(
@@ -129,7 +129,7 @@ func TestAdoptRestoresApp(t *testing.T) {
 }
 
 func TestAdoptIntoRecreatedApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		found := f.deployWithRecoveryData(appWithImage("web:lost"))
 		f.finish(f.remove(false), succeeded)
 		current := f.deploySuccessfully()
@@ -144,7 +144,7 @@ func TestAdoptIntoRecreatedApp(t *testing.T) {
 }
 
 func TestAdoptRequiresAuthenticRecoveryData(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		tampered, replayed := f.deployWithRecoveryData(appWithImage("web:1")), unexpectedReport("dep_1", "web")
 		replayed.RecoveryData = slices.Clone(tampered.RecoveryData)
 		tampered.RecoveryData[20] ^= 1
@@ -157,7 +157,7 @@ func TestAdoptRequiresAuthenticRecoveryData(t *testing.T) {
 }
 
 func TestAdoptWithLostFileAndSecret(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.setSecret("one")
 		archive := f.upload("binary", false)
 		found := f.deployWithRecoveryData(appWithService(api.Service{
@@ -187,7 +187,7 @@ func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
 		{name: "reused after adoption", afterAdoption: "other"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			eachDB(t, func(t *testing.T, f *fixture) {
+			forEachBackend(t, func(t *testing.T, f *fixture) {
 				f.setSecret("original")
 				found := f.deployWithRecoveryData(appWithService(api.Service{Image: "web", Secrets: []string{"db"}}))
 				f.loseApps()
@@ -219,7 +219,7 @@ func TestAdoptedRevisionNeverGetsOtherSecretValues(t *testing.T) {
 }
 
 func TestRejoinedMachineReportsOrphans(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		unverified, found := f.deploySuccessfully(), f.deployWithRecoveryData(appWithImage("web:2"))
 		rejoined := f.onNode(f.join("rejoined"))
 		f.Exec(t, `UPDATE nodes SET machine_id = 'same'`)

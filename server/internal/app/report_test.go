@@ -9,7 +9,7 @@ import (
 )
 
 func TestReportUpdatesState(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d, neverRan, waiting := f.deploySuccessfully(), f.deployWithResult(appWithImage("x"), failed), f.queueDeploy()
 		want := f.EventKinds(t, d.ID)
 		for _, s := range []api.DeploymentState{
@@ -34,7 +34,7 @@ func TestReportUpdatesState(t *testing.T) {
 // A progress report sets the message of a deployment that is starting. It is ignored
 // once the deploy has finished.
 func TestProgressReports(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.queueDeploy()
 		f.ack(d)
 		progress := api.DeploymentReport{DeploymentID: d.ID, State: api.DeploymentStarting, Message: "pulling"}
@@ -47,7 +47,7 @@ func TestProgressReports(t *testing.T) {
 }
 
 func TestNodeCannotAffectOtherNodes(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		victim, hostile := f.deploySuccessfully(), f.onNode(f.join("hostile"))
 		own := hostile.deployWithResult(appWithPlacement(api.Placement{Node: "hostile"}), deployed)
 		for _, id := range []string{victim.ID, "dep_0"} {
@@ -76,7 +76,7 @@ func TestNodeCannotAffectOtherNodes(t *testing.T) {
 }
 
 func TestAgentEventsAreRateLimited(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		flood := func(f *fixture) int {
 			f.report(api.Report{Events: slices.Repeat([]api.EventReport{{Kind: "x"}}, 97)}).must(t)
 			try(f.agent.Result(t, "cmd_0", succeeded)).must(t)
@@ -95,7 +95,7 @@ func TestAgentEventsAreRateLimited(t *testing.T) {
 }
 
 func TestFlappingDoesNotFloodEvents(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.deploySuccessfully()
 		f.Exec(t, `INSERT INTO events (id, at, kind, node_id)
 			WITH RECURSIVE n (i) AS (SELECT 10001 UNION ALL SELECT i + 1 FROM n WHERE i < 11000)
@@ -112,7 +112,7 @@ func TestFlappingDoesNotFloodEvents(t *testing.T) {
 }
 
 func TestReportReactivatesDeploymentUnlessStale(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		old, asOf, current := f.deploySuccessfully(), f.Clock.Now(), f.deploySuccessfully()
 		report := api.Report{
 			AsOf:                  &asOf,
@@ -133,7 +133,7 @@ func TestReportReactivatesDeploymentUnlessStale(t *testing.T) {
 // The node's state goes back to before the third deploy, as after a disk restore. The
 // server accepts the node's report that the second deployment is running again.
 func TestRevertedNodeReportsOlderDeployment(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		first, second, third := f.deploySuccessfully(), f.deploySuccessfully(), f.deploySuccessfully()
 		f.agent = f.agent.WithSession("e1", 2, "r2")
 		hello := api.HeartbeatRequest{

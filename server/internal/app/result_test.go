@@ -11,7 +11,7 @@ import (
 )
 
 func TestDeploymentStateFollowsCommand(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		check := func(want api.DeploymentState, message string, act func(commandID string)) {
 			t.Helper()
 			d := f.queueDeploy()
@@ -51,7 +51,7 @@ func TestDeploymentStateFollowsCommand(t *testing.T) {
 }
 
 func TestOnlySuccessfulDeployReplacesPrevious(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		first, second := f.deploySuccessfully(), f.deployWithResult(appWithImage("web:2"), failed)
 		f.wantState(first.ID, api.DeploymentRunning, "")
 		third := f.queueDeploy()
@@ -66,7 +66,7 @@ func TestOnlySuccessfulDeployReplacesPrevious(t *testing.T) {
 }
 
 func TestResultsOutOfOrder(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		first, removal, second := f.queueDeploy(), f.remove(false), f.deploySuccessfully()
 		f.agent.Run(t, first.CommandID, deployed)
 		f.finish(removal, succeeded)
@@ -79,7 +79,7 @@ func TestResultsOutOfOrder(t *testing.T) {
 }
 
 func TestLateResults(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		abandoned, lost, replaced := f.queueDeploy(), f.queueDeploy(), f.queueDeploy()
 		f.heartbeatActiveIDs()
 		f.FlushAndSweep(t)
@@ -126,7 +126,7 @@ func TestDeployWaitsForResult(t *testing.T) {
 }
 
 func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		running, starting, waiting := f.deploySuccessfully(), f.queueDeploy(), f.queueDeploy()
 		f.ack(starting)
 		f.revoke()
@@ -140,7 +140,7 @@ func TestRevokeMakesDeploymentsUnknown(t *testing.T) {
 }
 
 func TestNodeLeaves(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d, acked, queued := f.deploySuccessfully(), f.queueDeploy(), f.queueDeploy()
 		f.ack(acked)
 		leave := func(force bool) outcome[api.LeaveResponse] {

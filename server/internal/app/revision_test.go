@@ -33,7 +33,7 @@ func appWithFile(archive *api.Archive) api.AppDefinition {
 }
 
 func TestRollbackTarget(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.rollback(0).wantError(t, api.NotFound, "")
 		f.put(appWithImage("web:1")).must(t)
 		f.rollback(0).wantError(t, api.NoEarlierRevision, "")
@@ -69,7 +69,7 @@ func TestRollbackTarget(t *testing.T) {
 }
 
 func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		nodes := []*fixture{f, f.onNode(f.join("node-2")), f.onNode(f.join("node-3"))}
 		def := appWithService(api.Service{Image: "web:latest", Secrets: []string{"db"}})
 		def.Placement, def.Rollout = everywhere, singleBatch
@@ -98,7 +98,7 @@ func TestRollbackRestoresImagesAndSecrets(t *testing.T) {
 }
 
 func TestRevisionsPinDigests(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		var digest atomic.Value
 		registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/vnd.oci.image.index.v1+json")
@@ -123,7 +123,7 @@ func TestRevisionsPinDigests(t *testing.T) {
 }
 
 func TestPlanComparesWithRunningRevision(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		equal(t, "action", f.plan(appWithImage("web")).must(t).Services[0].Action, api.ServiceCreate)
 		f.get().wantError(t, api.NotFound, "")
 		f.deployWithResult(appWithImage("web"), deployedImage("a"))
@@ -139,7 +139,7 @@ func TestPlanComparesWithRunningRevision(t *testing.T) {
 }
 
 func TestUpdateEnv(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployWithResult(appWithImage("web:1"), failed)
 		res := f.setEnv("A").must(t)
 		contains(t, "warnings", res.Warnings, "based on revision 1, which failed")
@@ -166,7 +166,7 @@ func TestUpdateEnv(t *testing.T) {
 }
 
 func TestRevisionRetention(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		retained := func() []int64 {
 			page := try(f.Apps.ListRevisions(f.ctx, api.ListRevisionsRequest{App: "web"})).must(t)
 			return pluck(page.Items, func(r api.Revision) int64 { return r.Number })
@@ -200,7 +200,7 @@ func TestRevisionRetention(t *testing.T) {
 }
 
 func TestRollbackTargetOutlivesFailedDeploys(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
 		for range api.RetainedRevisions {
 			f.deployWithResult(appWithImage("broken"), failed)
@@ -212,7 +212,7 @@ func TestRollbackTargetOutlivesFailedDeploys(t *testing.T) {
 }
 
 func TestHistoryIsPrunedByAgeAndCount(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for range 7 {
 			f.deploySuccessfully()
 		}
@@ -238,7 +238,7 @@ func TestHistoryIsPrunedByAgeAndCount(t *testing.T) {
 }
 
 func TestFileMounts(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deploy(appWithFile(f.upload("plain", false))).wantError(t, api.Invalid, "encrypt=true")
 		archive := f.upload("config", true)
 		limited := f.as(api.ScopeDeploy, "web")
@@ -252,7 +252,7 @@ func TestFileMounts(t *testing.T) {
 }
 
 func TestDeployIsRejectedIfSpecAndSecretsExceedAckSize(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		large, values := strings.Repeat("x", 60<<10), map[string]string{}
 		for i := range 12 {
 			values[fmt.Sprint("V", i)] = large

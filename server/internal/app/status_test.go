@@ -7,7 +7,7 @@ import (
 )
 
 func TestStatusWhenNothingRuns(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.put(appWithImage("web:1")).must(t)
 		f.reportUnexpected(unexpectedReport("dep_1", "web")).must(t)
 		contains(t, "message", f.get().must(t).Status.Message, "orphaned on node-1")
@@ -23,7 +23,7 @@ func TestStatusWhenNothingRuns(t *testing.T) {
 }
 
 func TestStatusAfterFailedUpdate(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deploySuccessfully()
 		f.deployWithResult(appWithImage("web:2"),
 			api.Result{Status: api.OutcomeFailed, Error: "revision 2 of web failed: boom"})
@@ -38,7 +38,7 @@ func TestStatusAfterFailedUpdate(t *testing.T) {
 }
 
 func TestSupersededDeploymentNamesItsSuccessor(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.queueDeploy()
 		f.ack(d)
 		equal(t, "message", f.wantState(d.ID, api.DeploymentStarting, "").Message, "")
@@ -49,7 +49,7 @@ func TestSupersededDeploymentNamesItsSuccessor(t *testing.T) {
 }
 
 func TestPayloadDependsOnOperation(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		check := func(name string, res outcome[api.DeployAppResponse], keepStopped, requireVolumes bool) {
 			p := f.ack(res.must(t).Items[0]).payload
 			equal(t, name+": keep_stopped", p.KeepStopped, keepStopped)

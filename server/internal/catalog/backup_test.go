@@ -11,7 +11,7 @@ import (
 )
 
 func TestBackupIsCopiedVerifiedAndDeleted(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
 		if b.SHA256 != digest("v1") || b.Version != 16 || !b.OnNode || b.Copy.State != api.BackupSucceeded {
 			t.Fatalf("backup = %+v, copy = %+v; want a copied backup of v1", b, b.Copy)
@@ -47,7 +47,7 @@ func TestBackupIsCopiedVerifiedAndDeleted(t *testing.T) {
 }
 
 func TestBackupWithoutValidOutputFails(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		other := f.a.files[f.backUp().ID].LocalBackup
 		for _, result := range []api.Result{
 			failure("pg_dump: disk full"),
@@ -69,7 +69,7 @@ func TestBackupWithoutValidOutputFails(t *testing.T) {
 }
 
 func TestFailedCopyKeepsTheBackupAndIsRetried(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		wantCopyError := func(id, want string) {
 			t.Helper()
 			b := f.getBackup(id)
@@ -106,7 +106,7 @@ func TestFailedCopyKeepsTheBackupAndIsRetried(t *testing.T) {
 }
 
 func TestCopyMissingFromStorage(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		id := f.backUp().ID
 		objects, err := f.storage.List(f.ctx, "copies")
 		f.check(err)
@@ -134,7 +134,7 @@ func TestCopyMissingFromStorage(t *testing.T) {
 }
 
 func TestRecreatedDatabaseHasItsOwnBackups(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
 		f.advance(24 * time.Hour)
 		final := f.finishSuccessfully(f.Databases.Delete(f.ctx,
@@ -165,7 +165,7 @@ func TestRecreatedDatabaseHasItsOwnBackups(t *testing.T) {
 }
 
 func TestReportCannotAffectOtherBackups(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
 		genuine := f.a.files[b.ID]
 		forge := func(n *fakeNode, edit func(*api.LocalBackup)) error {
@@ -177,7 +177,7 @@ func TestReportCannotAffectOtherBackups(t *testing.T) {
 		f.must(f.Apps.Deploy(f.ctx, api.DeployAppRequest{
 			App: "shop", AppDefinition: servertest.Definition("shop:1", api.Placement{Node: "b"}),
 		}))
-		f.pauseAsRestored()
+		f.simulateServerRestore()
 		servertest.WantCode(t, "a new backup of another node's database",
 			forge(f.b, func(b *api.LocalBackup) { b.BackupID = "bk_z" }), api.NotOwner)
 		f.check(forge(f.a, func(*api.LocalBackup) {}))
@@ -198,7 +198,7 @@ func TestReportCannotAffectOtherBackups(t *testing.T) {
 }
 
 func TestReportCompletesBackupWhoseResultWasLost(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		res, err := f.Backups.BackupDatabase(f.ctx, databaseRequest("orders"))
 		f.check(err)
 		f.a.Fetch(t)
@@ -219,14 +219,14 @@ func TestReportCompletesBackupWhoseResultWasLost(t *testing.T) {
 }
 
 func TestRestoredServerRecoversUnrecordedBackups(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putSchedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
 		local := f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "local"})).BackupID
 		f.a.data[f.orders.ID] = "v2"
 		copied := f.backUp()
 		f.Exec(t, `DELETE FROM backups`)
 		f.Exec(t, `DELETE FROM transfers`)
-		f.pauseAsRestored()
+		f.simulateServerRestore()
 
 		f.check(f.a.report())
 		if b := f.getBackup(local); b.Kind != api.BackupRecovered || b.SHA256 != digest("v1") || !b.OnNode {
@@ -241,7 +241,7 @@ func TestRestoredServerRecoversUnrecordedBackups(t *testing.T) {
 }
 
 func TestUnreadableManifestDoesNotBlockRecovery(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		id := f.backUp().ID
 		f.Exec(t, `DELETE FROM backups`)
 		f.Exec(t, `DELETE FROM transfers`)
@@ -252,7 +252,7 @@ func TestUnreadableManifestDoesNotBlockRecovery(t *testing.T) {
 }
 
 func TestListFiltersAndPages(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		first, second := f.backUp().ID, f.backUp().ID
 		volume := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx,
 			api.BackupVolumeRequest{ID: f.b.addVolume("files")})).BackupID

@@ -64,7 +64,7 @@ func (s *flakyStorage) Get(ctx context.Context, name string, offset, length int6
 	return s.Bucket.Get(ctx, name, offset, length)
 }
 
-func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, fn func(*testing.T, *fixture)) {
 	t.Helper()
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t)}
@@ -219,9 +219,9 @@ func (f *fixture) countStoredCopies() int {
 	return len(objects) / 2 // data and manifest
 }
 
-// pauseAsRestored simulates a restore of the server from a backup, which pauses the
+// simulateServerRestore simulates a restore of the server from a backup, which pauses the
 // fleet.
-func (f *fixture) pauseAsRestored() {
+func (f *fixture) simulateServerRestore() {
 	f.t.Helper()
 	f.Clock.Advance(time.Second)
 	f.check(f.Store.Update(f.ctx, func(tx *store.Tx) error {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRestoreTakesSafetyBackup(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
 		f.a.data[f.orders.ID] = "v2"
 		res, err := f.restore("orders", "latest")
@@ -37,7 +37,7 @@ func TestRestoreTakesSafetyBackup(t *testing.T) {
 }
 
 func TestRestoreRefusesUnsuitableBackups(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
 		volume := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{
 			ID: f.a.addVolume("files"),
@@ -63,7 +63,7 @@ func TestRestoreRefusesUnsuitableBackups(t *testing.T) {
 }
 
 func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		copied := f.backUp()
 		f.a.heldCommandKind = "backup.upload"
 		uncopied := f.backUp()
@@ -73,7 +73,7 @@ func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 		}))
 
 		_, err := f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{Name: "orders", FromBackup: uncopied.ID})
-		servertest.WantCode(t, "creating from a backup without a copy", err, api.InvalidState)
+		servertest.WantCode(t, "creating from a backup that exists only on the node", err, api.InvalidState)
 		contains(t, "error", err.Error(), "has no off-node copy")
 
 		op := f.finishSuccessfully(f.Backups.CreateDatabase(f.ctx, api.CreateDatabaseRequest{
@@ -90,7 +90,7 @@ func TestCreateFromBackupAfterLosingTheNode(t *testing.T) {
 // The backups of a removed database are not purged while a database that was
 // created from one of them is still waiting for a successful restore.
 func TestFailedRecoveryPostponesThePurge(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		b := f.backUp()
 		f.a.revoke()
 		f.finishSuccessfully(f.Databases.Delete(f.ctx, api.DeleteDatabaseRequest{
@@ -132,12 +132,12 @@ func TestRestoreOnAnotherNodeWaitsForBackupUpload(t *testing.T) {
 		"server is restored": {
 			func(f *fixture) {
 				f.a.offline = true
-				f.pauseAsRestored()
+				f.simulateServerRestore()
 			}, api.OperationUnknown, "server was restored",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachDB(t, func(t *testing.T, f *fixture) {
+			forEachBackend(t, func(t *testing.T, f *fixture) {
 				f.putSchedule("local", api.BackupPolicy{Cron: "@yearly", LocalOnly: true})
 				id := f.finishSuccessfully(f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{
 					Name: "local",
@@ -162,7 +162,7 @@ func TestRestoreOnAnotherNodeWaitsForBackupUpload(t *testing.T) {
 }
 
 func TestRestoreVolume(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		id := f.finishSuccessfully(f.Backups.BackupVolume(f.ctx, api.BackupVolumeRequest{
 			ID: f.a.addVolume("old"),
 		})).BackupID
@@ -189,7 +189,7 @@ func TestRestoreVolume(t *testing.T) {
 }
 
 func TestImportURLStaysSecret(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const url = "https://dumps.test/orders.sql?signature=hunter2"
 		vaultEntries := f.Count(t, `FROM vault`)
 		req := api.ImportDatabaseRequest{DatabaseActionRequest: databaseRequest("orders"), URL: url}
@@ -207,7 +207,7 @@ func TestImportURLStaysSecret(t *testing.T) {
 }
 
 func TestImportDeletesItsUpload(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		uploadAndImport := func(content string) api.Operation {
 			upload, err := f.Transfers.Create(f.ctx, api.CreateTransferRequest{})
 			f.check(err)
@@ -238,7 +238,7 @@ func TestImportDeletesItsUpload(t *testing.T) {
 }
 
 func TestExportMakesBackupDownloadable(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		export := func(backup string) (api.OperationResponse, error) {
 			return f.Backups.ExportDatabase(f.ctx, api.ExportDatabaseRequest{
 				DatabaseActionRequest: databaseRequest("orders"), Backup: backup,
@@ -253,7 +253,7 @@ func TestExportMakesBackupDownloadable(t *testing.T) {
 
 		f.a.data[f.orders.ID], f.a.heldCommandKind = "v2", "backup.upload"
 		uncopied := f.backUp()
-		equal(t, "export of a backup without a copy", download(f.finishSuccessfully(export("latest"))), "v2")
+		equal(t, "export of a node-only backup", download(f.finishSuccessfully(export("latest"))), "v2")
 		f.a.results["db.export"] = api.Result{Status: api.OutcomeSucceeded}
 		if op := f.finishOperation(export(uncopied.ID)); op.State != api.OperationFailed || op.TransferID != "" {
 			t.Errorf("export without an upload = %+v, want a failure", op)

@@ -16,7 +16,7 @@ import (
 const day = 24 * time.Hour
 
 func TestSchedulesRetainOnlyTheirOwnBackups(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		manual := f.backUp()
 		f.putSchedule("long", api.BackupPolicy{Cron: "@daily", Keep: 3})
 		f.putSchedule("short", api.BackupPolicy{Cron: "@daily", Keep: 1, Verify: true})
@@ -38,7 +38,7 @@ func TestSchedulesRetainOnlyTheirOwnBackups(t *testing.T) {
 }
 
 func TestVerificationWaitsForOffNodeCopy(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
 		f.storage.down = true
 		f.advance(day)
@@ -50,7 +50,7 @@ func TestVerificationWaitsForOffNodeCopy(t *testing.T) {
 }
 
 func TestScheduleCatchesUpOnce(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putSchedule("hourly", api.BackupPolicy{Cron: "@hourly"})
 		f.a.offline = true
 		for range 3 {
@@ -85,7 +85,7 @@ func TestScheduleCatchesUpOnce(t *testing.T) {
 }
 
 func TestScheduleRecordsWhyItCannotRun(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
 		f.advance(day)
 		good := f.listBackups("")[0].ID
@@ -101,10 +101,10 @@ func TestScheduleRecordsWhyItCannotRun(t *testing.T) {
 }
 
 func TestDeletionWaitsWhileTheFleetIsPaused(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		manual := f.backUp()
 		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Keep: 1})
-		f.pauseAsRestored()
+		f.simulateServerRestore()
 		f.must(f.Backups.Delete(f.ctx, api.BackupActionRequest{ID: manual.ID}))
 		f.advance(day)
 		f.advance(day)
@@ -117,7 +117,7 @@ func TestDeletionWaitsWhileTheFleetIsPaused(t *testing.T) {
 }
 
 func TestPutSchedule(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		policy := api.BackupPolicy{Cron: "0 3 * * *", TimeZone: "Asia/Tokyo"}
 		f.putSchedule("nightly", policy)
 		got := f.schedules()[0]
@@ -148,7 +148,7 @@ func TestPutSchedule(t *testing.T) {
 
 func TestServerSchedule(t *testing.T) {
 	testenv.SkipUnlessFull(t) // deriving keys from the passphrase is slow
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		stored := func() []api.Backup {
 			list, err := f.ServerBackups.List(f.ctx)
 			f.check(err)
@@ -176,7 +176,7 @@ func TestServerSchedule(t *testing.T) {
 		// A server backup contains its own record, which was still pending at the time.
 		// After a restore, the server completes that record and writes no new backup.
 		f.Exec(t, `UPDATE backups SET state = 'pending', copy_state = 'pending', retry_at = 1 WHERE id = $1`, id)
-		f.pauseAsRestored()
+		f.simulateServerRestore()
 		f.advance(day)
 		equal(t, "state", f.getBackup(id).State, api.BackupSucceeded)
 		equal(t, "stored backups", len(stored()), 1)
@@ -211,7 +211,7 @@ func (f *fixture) wantAlerts(want ...string) {
 }
 
 func TestBackupAlerts(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const failed = "A backup, copy or verification failed on a (database orders)"
 		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily", Verify: true})
 		f.storage.down = true
@@ -235,12 +235,12 @@ func TestBackupAlerts(t *testing.T) {
 }
 
 func TestServerAndNodeBackupsRaiseSeparateAlerts(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putSchedule("nightly", api.BackupPolicy{Cron: "@daily"})
 		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{
 			Name: "server", Server: true, Passphrase: "correct horse", BackupPolicy: api.BackupPolicy{Cron: "@daily"},
 		}))
-		f.pauseAsRestored() // holds back the server's schedule
+		f.simulateServerRestore() // holds back the server's schedule
 		f.a.results["db.backup"] = failure("disk full")
 		f.advance(day)
 		f.wantAlerts("A backup or its off-node copy is overdue for the server",
@@ -250,7 +250,7 @@ func TestServerAndNodeBackupsRaiseSeparateAlerts(t *testing.T) {
 }
 
 func TestDatabaseAlerts(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		report := func(status api.DatabaseStatus) {
 			f.advance(time.Minute)
 			status.DatabaseID = f.orders.ID
@@ -266,7 +266,7 @@ func TestDatabaseAlerts(t *testing.T) {
 }
 
 func TestLostDatabaseRaisesAlertAndFailsSchedule(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putSchedule("yearly", api.BackupPolicy{Cron: "@yearly"})
 		f.must(f.Enroll.Revoke(f.ctx, api.RevokeNodeRequest{Node: f.a.ID}))
 		f.a.offline = true // a revoked agent exits
@@ -288,12 +288,12 @@ func TestLostDatabaseRaisesAlertAndFailsSchedule(t *testing.T) {
 }
 
 func TestRestoredServerDoesNotOverwriteServerBackup(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{
 			Name: "server", Server: true, Passphrase: "correct horse", BackupPolicy: api.BackupPolicy{Cron: "@daily"},
 		}))
 		res, err := f.Backups.RunSchedule(f.ctx, api.BackupScheduleRequest{Name: "server"})
-		f.pauseAsRestored()
+		f.simulateServerRestore()
 		contains(t, "error", f.finishOperation(res, err).Error, "before the server was restored")
 		objects, err := f.storage.List(f.ctx, "server")
 		f.check(err)

@@ -7,7 +7,7 @@ import (
 )
 
 func TestReplacementNodeTakesOverBackupsAndSchedules(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		policy := api.BackupPolicy{Cron: "@daily", LocalOnly: true, Keep: 1}
 		f.putSchedule("database", policy)
 		f.must(f.Backups.PutSchedule(f.ctx, api.PutBackupScheduleRequest{

@@ -28,7 +28,7 @@ func (f *fixture) wantTrace(ctx context.Context, want string) {
 }
 
 func TestAllCommandsOfOperationShareRequestTrace(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		traced := func(digit string) context.Context {
 			parent := "00-" + strings.Repeat(digit, 32) + "-00f067aa0ba902b7-01"
 			return trace.NewContext(f.ctx, trace.Context{Parent: parent})

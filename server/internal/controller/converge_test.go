@@ -12,7 +12,7 @@ import (
 // for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
 
 func TestNodesFollowTheDeployedPlacement(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		undeployed := f.definition(api.Placement{Node: "a"}, atOnce)
 		f.must(f.Apps.Put(f.ctx, api.PutAppRequest{App: "web", AppDefinition: undeployed}))
@@ -32,7 +32,7 @@ func TestNodesFollowTheDeployedPlacement(t *testing.T) {
 }
 
 func TestPlacementChangeRemovesOldCopyOnlyAfterRolloutCompletes(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(api.Placement{Node: "a"})
 		onB := api.Placement{Node: "b"}
 		plan, err := f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web", AppDefinition: f.definition(onB, atOnce)})
@@ -49,7 +49,7 @@ func TestPlacementChangeRemovesOldCopyOnlyAfterRolloutCompletes(t *testing.T) {
 }
 
 func TestIneligibleNodeIsExplainedAndCatchesUp(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.setNode("b", "tier", 1)
 		f.wantContains("warnings", f.deploy(siteA, atOnce).Warnings, "b: allows tier 1")
 		f.completeCommands("a:1")
@@ -67,7 +67,7 @@ func TestIneligibleNodeIsExplainedAndCatchesUp(t *testing.T) {
 }
 
 func TestRenamingNodeRedeploysAppThatUsesNodeName(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.service.NodeEnv = map[string]string{"NODE": "name"}
 		f.deployAndSucceed(siteA)
 		f.setNode("a", "name", "z")
@@ -81,7 +81,7 @@ func TestRenamingNodeRedeploysAppThatUsesNodeName(t *testing.T) {
 }
 
 func TestStoppedAppIsNotStarted(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.deploy(siteA, oneByOne)
 		f.succeed("a")
@@ -95,7 +95,7 @@ func TestStoppedAppIsNotStarted(t *testing.T) {
 }
 
 func TestRemovalIsRetriedAfterItsCommandExpires(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.setOffline("a")
 		f.must(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web", Volumes: true}))
@@ -113,7 +113,7 @@ func TestRemovalIsRetriedAfterItsCommandExpires(t *testing.T) {
 }
 
 func TestNonAdminDeploySkipsNewNodeWithAdminOnlyVolumes(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.ctx = servertest.Operator(f.t, api.ScopeDeploy)
 		f.deployAndSucceed(siteA)
 		f.join("b")
@@ -125,7 +125,7 @@ func TestNonAdminDeploySkipsNewNodeWithAdminOnlyVolumes(t *testing.T) {
 }
 
 func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.deployAndSucceed(oneNodeAtSiteA)
 		f.setOffline("a")
 		f.elapse(rescheduleAfter)
@@ -148,7 +148,7 @@ func TestDisconnectedCopyStaysUntilReplacementIsHealthy(t *testing.T) {
 }
 
 func TestServerOutageMovesNothing(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.deployAndSucceed(oneNodeAtSiteA)
 		f.Clock.Advance(time.Hour)
 		f.restart()
@@ -164,7 +164,7 @@ func TestServerOutageMovesNothing(t *testing.T) {
 }
 
 func TestDrainStartsReplacementFirst(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.deployAndSucceed(oneNodeAtSiteA)
 		f.setNode("a", "availability", api.Draining)
 		f.wantCommands("")
@@ -178,7 +178,7 @@ func TestDrainStartsReplacementFirst(t *testing.T) {
 }
 
 func TestVolumesTieAppToItsNode(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(oneNodeAtSiteA)
 		f.report("a", api.Report{Volumes: []api.VolumeStatus{{App: "web", Key: "data", InUse: true}}})
 		f.setOffline("a")
@@ -193,7 +193,7 @@ func TestVolumesTieAppToItsNode(t *testing.T) {
 }
 
 func TestCountPrefersLessLoadedNodes(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		other := servertest.Definition("db", api.Placement{Node: "a"})
 		f.must(f.Apps.Deploy(f.ctx, api.DeployAppRequest{App: "db", AppDefinition: other}))
 		f.succeed("a")
@@ -208,7 +208,7 @@ func TestCountPrefersLessLoadedNodes(t *testing.T) {
 }
 
 func TestUpdatingReconnectedNodesStopsAtMaxFailures(t *testing.T) {
-	eachDB(t, "a b c d", func(f *fixture) {
+	forEachBackend(t, "a b c d", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.setOffline("c d")
 		f.deploy(siteA, oneByOne)
@@ -233,7 +233,7 @@ func TestUpdatingReconnectedNodesStopsAtMaxFailures(t *testing.T) {
 }
 
 func TestStartingAppWithNoDeploymentsDeploysToNewNodes(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.must(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"}))
 		f.join("b")

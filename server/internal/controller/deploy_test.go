@@ -22,7 +22,7 @@ func execHook(statement string, args ...any) func(*store.Tx) error {
 }
 
 func TestDeployDoesNotReadAllNodesInWriteTransaction(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		// The hooks corrupt the labels of node b for the duration of the write
 		// transaction, so reading that node in the transaction would fail.
@@ -36,7 +36,7 @@ func TestDeployDoesNotReadAllNodesInWriteTransaction(t *testing.T) {
 }
 
 func TestDeploySeesChangesMadeAfterItsPlan(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		ctx := store.WithBeginHook(f.ctx, execHook(`UPDATE apps SET placement = '{"node":"b"}'`))
 		f.must(f.Apps.Deploy(ctx, api.DeployAppRequest{App: "web"}))
@@ -49,7 +49,7 @@ func TestDeploySeesChangesMadeAfterItsPlan(t *testing.T) {
 }
 
 func TestConcurrentDeploysDoNotShareAHostPort(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.service.Ports = []api.Port{{Target: 80, Published: 8080}}
 		var wg sync.WaitGroup
 		errs := make([]error, 3)
@@ -64,7 +64,7 @@ func TestConcurrentDeploysDoNotShareAHostPort(t *testing.T) {
 }
 
 func TestSchedulerAvoidsIngressAndMeshPorts(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.agents["a"].PutIngress(f.t, api.IngressSettings{Enabled: true, HTTPSAddress: "10.0.0.5:8443"})
 		f.agents["a"].PutMesh(f.t, api.MeshSettings{Enabled: true, Gateway: true})
 		for port, conflicts := range map[api.Port]bool{

@@ -51,7 +51,7 @@ func newFixture(t *testing.T, fleet *servertest.Fleet, nodes string) *fixture {
 	return f
 }
 
-func eachDB(t *testing.T, nodes string, test func(*fixture)) {
+func forEachBackend(t *testing.T, nodes string, test func(*fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(newFixture(t, fleet, nodes)) })
 }
 

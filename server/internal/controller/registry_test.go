@@ -12,7 +12,7 @@ func (f *fixture) setRegistryReachable(node string, reachable bool) {
 }
 
 func TestNodeWithUnreachableRegistryKeepsAppAndUpdatesLater(t *testing.T) {
-	eachDB(t, "n1 n2", func(f *fixture) {
+	forEachBackend(t, "n1 n2", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.join("n3")
 		f.setRegistryReachable("n2", false)
@@ -30,7 +30,7 @@ func TestNodeWithUnreachableRegistryKeepsAppAndUpdatesLater(t *testing.T) {
 }
 
 func TestNodeThatLosesRegistryDuringRolloutUpdatesLater(t *testing.T) {
-	eachDB(t, "n1 n2", func(f *fixture) {
+	forEachBackend(t, "n1 n2", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		canary := f.deploy(siteA, oneByOne).Items[0].Node
 		other := map[string]string{"n1": "n2", "n2": "n1"}[canary]

@@ -12,7 +12,7 @@ import (
 // for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
 
 func TestControllerWaitsForResumeAndNodeReportsAfterRestore(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.setNode("b", "labels", "{}")
 		f.join("d")
@@ -43,7 +43,7 @@ func TestControllerWaitsForResumeAndNodeReportsAfterRestore(t *testing.T) {
 }
 
 func TestReportTimeoutStartsAgainAfterAnOutage(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		wantUnreported := func(want int) {
 			f.t.Helper()
 			f.reconcile()
@@ -63,7 +63,7 @@ func TestReportTimeoutStartsAgainAfterAnOutage(t *testing.T) {
 }
 
 func TestRestoredRolloutContinuesAfterResume(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.deploy(siteA, oneByOne)
 		f.succeed("a")
@@ -79,7 +79,7 @@ func TestRestoredRolloutContinuesAfterResume(t *testing.T) {
 }
 
 func TestDeployAfterRestoreRunsButDoesNotRollBack(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.restore()
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
@@ -95,7 +95,7 @@ func TestDeployAfterRestoreRunsButDoesNotRollBack(t *testing.T) {
 }
 
 func TestControllerSendsNoCommandsForAdoptedOrphan(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(api.Placement{Node: "a"})
 		moved := f.deploy(api.Placement{Node: "b"}, atOnce).Items[0]
 		recovery := f.ack("b").RecoveryData
@@ -121,7 +121,7 @@ func TestControllerSendsNoCommandsForAdoptedOrphan(t *testing.T) {
 }
 
 func TestPausedRolloutReportsFleetPause(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
 		f.must(f.Controller.PauseRollout(f.ctx, latestRollout))
 		f.restore()

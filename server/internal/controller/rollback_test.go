@@ -24,7 +24,7 @@ func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {
 		"superseded":                     {siteA, false, "b:1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachDB(t, "a b c", func(f *fixture) {
+			forEachBackend(t, "a b c", func(f *fixture) {
 				f.deployAndSucceed(tt.first)
 				f.deploy(siteA, oneByOne)
 				f.completeCommands("a:2")
@@ -46,7 +46,7 @@ func TestRollbackLeavesCanceledRolloutAlone(t *testing.T) {
 }
 
 func TestOfflineNodeCatchesUpWithEarlierRollback(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.deploy(siteA, withRollback)
 		f.completeCommands("a:2")
@@ -65,7 +65,7 @@ func TestOfflineNodeCatchesUpWithEarlierRollback(t *testing.T) {
 // A rollback does not remove a deployment that was adopted as an orphan on a node
 // outside the placement.
 func TestRollbackKeepsAdoptedDeployment(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		onB := api.Placement{Node: "b"}
 		lost := f.deploy(api.Placement{Node: "a"}, atOnce).Items[0]
 		recovery := f.ack("a").RecoveryData
@@ -98,7 +98,7 @@ func TestRollbackKeepsAdoptedDeployment(t *testing.T) {
 }
 
 func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.deploy(siteA, withRollback)
 		f.completeCommands("a:2")
@@ -124,7 +124,7 @@ func TestUnfinishedRollbackIsReportedAndAudited(t *testing.T) {
 }
 
 func TestStatusOmitsDrainedCanary(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		two := api.Placement{Count: 2}
 		f.deployAndSucceed(two)
 		canary := f.deploy(two, withRollback).Items[0].Node
@@ -142,7 +142,7 @@ func TestStatusOmitsDrainedCanary(t *testing.T) {
 }
 
 func TestStatusOmitsFailedNodeThatIsNoLongerSelected(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		for _, req := range []api.UpdateNodeRequest{
 			{Node: "b", Availability: api.Draining},
@@ -159,7 +159,7 @@ func TestStatusOmitsFailedNodeThatIsNoLongerSelected(t *testing.T) {
 }
 
 func TestRollbackOfUnhealthyRevisionSetsFallback(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.deploy(siteA, withRollback)
 		f.completeCommands("a:2")

@@ -18,7 +18,7 @@ import (
 // for a deploy ("a:2") and as NODE:KIND otherwise ("a:remove").
 
 func TestBatchesWaitUntilHealthIsConfirmed(t *testing.T) {
-	eachDB(t, "a b c d", func(f *fixture) {
+	forEachBackend(t, "a b c d", func(f *fixture) {
 		res := f.deploy(siteA, api.RolloutPolicy{MaxParallel: "50%"})
 		f.completeCommands("a:1")
 		f.elapse(9 * time.Second)
@@ -43,7 +43,7 @@ func TestBatchesWaitUntilHealthIsConfirmed(t *testing.T) {
 }
 
 func TestRolloutContinuesTheRequestTrace(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		untraced := f.ctx
 		deploy := func(traceparent string, policy api.RolloutPolicy) {
 			f.ctx = trace.NewContext(untraced, trace.Context{Parent: traceparent})
@@ -82,7 +82,7 @@ func TestRolloutContinuesTheRequestTrace(t *testing.T) {
 }
 
 func TestFailurePausesUntilResumed(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.deploy(siteA, oneByOne)
 		f.fail("a")
@@ -109,7 +109,7 @@ func TestFailurePausesUntilResumed(t *testing.T) {
 }
 
 func TestDegradedNodeRollsBackUpdatedNodes(t *testing.T) {
-	eachDB(t, "a b c d", func(f *fixture) {
+	forEachBackend(t, "a b c d", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		bad := f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback}))
 		f.completeCommands("a:2")
@@ -133,7 +133,7 @@ func TestDegradedNodeRollsBackUpdatedNodes(t *testing.T) {
 }
 
 func TestRolloutPausesIfRollbackIsImpossibleOrFails(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		policy := oneByOne.Merge(api.RolloutPolicy{OnFailure: api.OnFailureRollback})
 		f.deploy(siteA, policy)
 		f.fail("a")
@@ -152,7 +152,7 @@ func TestRolloutPausesIfRollbackIsImpossibleOrFails(t *testing.T) {
 }
 
 func TestOfflineNodesCountAsNeitherFailedNorSucceeded(t *testing.T) {
-	eachDB(t, "a b c d", func(f *fixture) {
+	forEachBackend(t, "a b c d", func(f *fixture) {
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{MaxParallel: "2"}))
 		f.setOffline("a")
 		f.wantCommands("b:1") // another canary
@@ -170,7 +170,7 @@ func TestOfflineNodesCountAsNeitherFailedNorSucceeded(t *testing.T) {
 }
 
 func TestCommandThatExpiresDuringDowntimeIsSentAgain(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
 		f.Clock.Advance(api.DefaultCommandTTL + time.Hour)
 		f.restart()
@@ -182,7 +182,7 @@ func TestCommandThatExpiresDuringDowntimeIsSentAgain(t *testing.T) {
 }
 
 func TestNodesGoingOfflineAfterAckPauseRollout(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
 		f.ack("a")
 		f.setOffline("a")
@@ -196,7 +196,7 @@ func TestNodesGoingOfflineAfterAckPauseRollout(t *testing.T) {
 }
 
 func TestDeployToNamedOfflineNodeIsQueuedButNotRetriedAfterExpiry(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		f.setOffline("a")
 		f.deploy(api.Placement{Node: "a"}, oneByOne)
 		f.wantCommands("a:1")
@@ -213,7 +213,7 @@ func TestDeployToNamedOfflineNodeIsQueuedButNotRetriedAfterExpiry(t *testing.T) 
 }
 
 func TestUpdatesOfSupersededRolloutCountTowardMaxParallel(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.deploy(siteA, oneByOne)
 		f.completeCommands("a:1")
 		f.wantCommands("b:1")
@@ -228,7 +228,7 @@ func TestUpdatesOfSupersededRolloutCountTowardMaxParallel(t *testing.T) {
 }
 
 func TestCanceledRolloutsAreNotRollbackTargets(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		for range api.RetainedRevisions + 1 {
 			f.deploy(siteA, oneByOne)
@@ -251,7 +251,7 @@ func TestCanceledRolloutsAreNotRollbackTargets(t *testing.T) {
 }
 
 func TestResumeNeedsAdminForHostAccess(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.service.Mounts = []api.Mount{{Type: api.MountBind, Source: "/etc", Target: "/host"}}
 		f.deploy(siteA, oneByOne)
 		f.ctx = servertest.Operator(f.t, api.ScopeDeploy, "web")
@@ -264,7 +264,7 @@ func TestResumeNeedsAdminForHostAccess(t *testing.T) {
 }
 
 func TestLargeBatchWithConcurrentControllers(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		var names string
 		for i := range 69 {
 			names += fmt.Sprintf(" n%02d", i)
@@ -328,7 +328,7 @@ func TestRunReactsToChangesAndIdlesWithoutWrites(t *testing.T) {
 }
 
 func TestOfflineNodesDoNotSkipTheHealthWait(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.deployAndSucceed(siteA)
 		f.setOffline("b")
 		f.deploy(siteA, oneByOne.Merge(api.RolloutPolicy{MinHealthyS: new(10)}))

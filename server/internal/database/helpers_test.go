@@ -31,8 +31,8 @@ type fixture struct {
 
 var orders = api.DatabaseActionRequest{Database: "orders"}
 
-// eachDB runs test with a new fixture on each of the server's database backends.
-func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
+// forEachBackend runs test with a new fixture on each of the server's database backends.
+func forEachBackend(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Agent: fleet.JoinDatabaseNode(t, "db-1"), t: t, ctx: servertest.Admin(t)}
 		op := try(f.QueueDatabase(t, api.CreateDatabaseRequest{Name: "orders", AllowedApps: []string{"shop"}})).must(t)

@@ -11,7 +11,7 @@ import (
 )
 
 func TestCreate(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.Reconfigure(func(c *wiring.Config) { c.PostgresImage = "mirror.test/pg:{version}-slim" })
 		f.OfferDatabases(t)
 		second := f.JoinDatabaseNode(t, "db-2")
@@ -38,7 +38,7 @@ func TestCreate(t *testing.T) {
 }
 
 func TestCreateErrorExplainsWhyNodesAreIneligible(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.JoinDatabaseNode(t, "stale")
 		f.advanceClock(time.Hour)
 		f.UpdateNode(t, api.UpdateNodeRequest{Node: "db-1", Availability: api.Cordoned})
@@ -64,7 +64,7 @@ func TestCreateErrorExplainsWhyNodesAreIneligible(t *testing.T) {
 }
 
 func TestFailedStartMarksDatabaseFailedOnlyIfItNeverRan(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		op := try(f.QueueDatabase(t, api.CreateDatabaseRequest{Name: "users"})).must(t)
 		f.Run(t, op.CommandID, failed)
 		equal(t, "operation error", f.Operation(t, op.ID).Error, failed.Error)
@@ -88,7 +88,7 @@ func TestFailedStartMarksDatabaseFailedOnlyIfItNeverRan(t *testing.T) {
 }
 
 func TestLateResultResolvesUnknownOperation(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		op := f.remove(true).must(t)
 		f.check(f.Ack(t, op.CommandID))
 		try(f.Commands.Abandon(f.ctx, api.AbandonCommandRequest{ID: op.CommandID, Reason: "slow"})).must(t)
@@ -101,7 +101,7 @@ func TestLateResultResolvesUnknownOperation(t *testing.T) {
 }
 
 func TestUpdateLimits(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		update := func(size int64) outcome[api.OperationResponse] {
 			return try(f.Databases.Update(f.ctx, api.UpdateDatabaseRequest{
 				DatabaseActionRequest: orders, StorageBytes: &size,
@@ -136,7 +136,7 @@ func (f *fixture) countBackups() int {
 }
 
 func TestRemoveAndPurge(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		equal(t, "operation state", f.finish(f.remove(false), failed).State, api.OperationFailed)
 		equal(t, "state after a failed final backup", f.get().State, api.DatabaseRunning)
 		contains(t, "warnings", f.get().Warnings, failed.Error)
@@ -170,7 +170,7 @@ func TestRemoveAndPurge(t *testing.T) {
 }
 
 func TestPurgeWaitsForFleetResume(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.removeWithBackup()
 		f.restoreServer()
 		f.advanceClock(api.DatabasePurgeDelay)
@@ -185,7 +185,7 @@ func TestPurgeWaitsForFleetResume(t *testing.T) {
 }
 
 func TestDatabaseBlocksNodeRemovalUnlessForced(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		drain := f.UpdateNode(t, api.UpdateNodeRequest{Node: "db-1", Availability: api.Draining})
 		contains(t, "drain", drain.Apps, `"database":"orders","action":"blocked"`)
 		try(f.Enroll.DeleteNode(f.ctx, api.DeleteNodeRequest{Node: "db-1"})).wantError(t, api.NodeInUse, "orders")
@@ -213,7 +213,7 @@ func TestDatabaseBlocksNodeRemovalUnlessForced(t *testing.T) {
 }
 
 func TestListPaginatesDatabasesWithSameName(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.finish(f.remove(true), succeeded)
 		want := []string{f.id, f.CreateDatabase(t, "orders").ID, f.CreateDatabase(t, "users").ID}
 		var got []string
@@ -229,7 +229,7 @@ func TestListPaginatesDatabasesWithSameName(t *testing.T) {
 }
 
 func TestUpdateSendsLimitsToCrashedDatabase(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.report(f.status(api.DatabaseFailed))
 		req := api.UpdateDatabaseRequest{DatabaseActionRequest: orders, MemBytes: new(int64(1 << 30))}
 		try(f.Databases.Update(f.ctx, req)).must(t)
@@ -240,7 +240,7 @@ func TestUpdateSendsLimitsToCrashedDatabase(t *testing.T) {
 // A server that is restored from a backup taken during the creation of a database does
 // not know that the database has run. Removing it must still request a final backup.
 func TestRestoredServerTakesFinalBackup(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.Exec(t, `UPDATE databases SET awaiting_restore = TRUE, has_run = FALSE, running = FALSE`)
 		f.restoreServer()
 		contains(t, "payload", f.CommandStatus(t, f.remove(false).must(t).CommandID).Payload, "final_backup_id")
@@ -248,7 +248,7 @@ func TestRestoredServerTakesFinalBackup(t *testing.T) {
 }
 
 func TestReportShowsThatDatabaseHasRun(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.Exec(t, `UPDATE databases SET has_run = FALSE, running = FALSE`) // the result was lost
 		f.report(f.status(api.DatabaseStopped))
 		equal(t, "state", f.get().State, api.DatabaseStopped)
@@ -256,7 +256,7 @@ func TestReportShowsThatDatabaseHasRun(t *testing.T) {
 }
 
 func TestRemoveOmitsBackupIDIfNoBackupWasTaken(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		op := f.finish(f.remove(false), succeeded)
 		equal(t, "operation state", op.State, api.OperationSucceeded)
 		equal(t, "final backup", op.BackupID, "")
@@ -264,7 +264,7 @@ func TestRemoveOmitsBackupIDIfNoBackupWasTaken(t *testing.T) {
 }
 
 func TestRevokingNodeClearsNameConflict(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		other := f.JoinDatabaseNode(t, "db-2")
 		f.restoreServer()
 		status := api.DatabaseStatus{
@@ -278,7 +278,7 @@ func TestRevokingNodeClearsNameConflict(t *testing.T) {
 }
 
 func TestProvisionUsesRegistryLoginOfConfiguredImage(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for _, host := range []string{"docker.io", "other.test"} {
 			try(f.Images.PutLogin(f.ctx, api.PutRegistryLoginRequest{
 				Host: host, Username: "ci", Password: "secret",

@@ -10,7 +10,7 @@ import (
 )
 
 func TestLinkedAppRunsWithItsDatabase(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.JoinDatabaseNode(t, "db-2")
 		plan := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "shop", AppDefinition: linkedApp("orders")})).must(t)
 		equal(t, "planned links", plan.Services[0].Databases, []string{"orders"})
@@ -33,7 +33,7 @@ func TestLinkedAppRunsWithItsDatabase(t *testing.T) {
 }
 
 func TestInvalidLinks(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.JoinDatabaseNode(t, "db-2").CreateDatabase(t, "users", "shop")
 		placed := func(p api.Placement) api.AppDefinition {
 			def := linkedApp("orders")
@@ -61,7 +61,7 @@ func TestInvalidLinks(t *testing.T) {
 }
 
 func TestAllowedAppsCannotBeBypassed(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		deployer := servertest.Operator(t, api.ScopeDeploy)
 		f.allow(deployer, "shop", "blog").wantError(t, api.InsufficientScope, "admin")
 		try(f.Databases.RotatePassword(deployer, api.RotatePasswordRequest{
@@ -86,7 +86,7 @@ func TestAllowedAppsCannotBeBypassed(t *testing.T) {
 // The server checks an app's access to its database again when the agent acknowledges
 // the deploy command, and cancels the command if the app has lost access.
 func TestCredentialsAreCheckedAtAck(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		other := f.JoinDatabaseNode(t, "db-2")
 		for name, change := range map[string]string{
 			"no longer allowed": `allowed_apps = '[]'`, "on another node": `node_id = '` + other.ID + `'`,
@@ -100,7 +100,7 @@ func TestCredentialsAreCheckedAtAck(t *testing.T) {
 }
 
 func TestDeployFollowsRecreatedDatabase(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		f.revoke()
 		f.deploy("shop", api.AppDefinition{}).wantError(t, api.InvalidState, "was lost")
@@ -117,7 +117,7 @@ func TestDeployFollowsRecreatedDatabase(t *testing.T) {
 }
 
 func TestLinkDoesNotMoveAppAwayFromVolumes(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop()
 		f.reportApps(api.Report{Volumes: []api.VolumeStatus{{App: "shop", Key: "data"}}})
 		f.JoinDatabaseNode(t, "db-2").CreateDatabase(t, "users", "shop")
@@ -129,7 +129,7 @@ func TestLinkDoesNotMoveAppAwayFromVolumes(t *testing.T) {
 }
 
 func TestRotationRedeploysLinkedApps(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		old, op := f.password, f.rotate().must(t)
 		f.provision(f.reconcile("db.provision")[0].ID)
@@ -148,7 +148,7 @@ func TestRotationRedeploysLinkedApps(t *testing.T) {
 }
 
 func TestRotationRedeploysStoppedApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.deployShop("orders")
 		stop := try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "shop"})).must(t).Items[0]
 		op := f.rotate().must(t)
@@ -164,7 +164,7 @@ func TestRotationRedeploysStoppedApp(t *testing.T) {
 }
 
 func TestRotationReportsFailedRedeploy(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		op := f.rotate().must(t)
 		f.provision(op.CommandID)
@@ -179,7 +179,7 @@ func TestRotationReportsFailedRedeploy(t *testing.T) {
 }
 
 func TestFailedRotationIsRetried(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		op := f.finish(f.rotate(), failed)
 		equal(t, "operation state", op.State, api.OperationFailed)
@@ -193,7 +193,7 @@ func TestFailedRotationIsRetried(t *testing.T) {
 }
 
 func TestRotationFailsWhenNodeIsLost(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		op := f.rotate().must(t)
 		f.provision(op.CommandID)

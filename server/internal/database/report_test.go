@@ -14,7 +14,7 @@ import (
 )
 
 func TestReportUpdatesStateAndUsage(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		full := f.status(api.DatabaseRunning)
 		full.Message = "storage is full"
 		full.DatabaseUsage = api.DatabaseUsage{UsedBytes: new(int64(500)), Connections: new(3), ReadOnly: true}
@@ -36,7 +36,7 @@ func TestReportUpdatesStateAndUsage(t *testing.T) {
 }
 
 func TestReportDoesNotOverrideOperations(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.finish(f.stop(), succeeded)
 		f.report(f.status(api.DatabaseRunning))
 		equal(t, "state after a delayed report", f.get().State, api.DatabaseStopped)
@@ -57,7 +57,7 @@ func TestReportDoesNotOverrideOperations(t *testing.T) {
 }
 
 func TestReportOfAnotherNodesDatabaseIsRejected(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		other := f.JoinDatabaseNode(t, "db-2")
 		own := api.DatabaseStatus{
 			DatabaseID: other.CreateDatabase(t, "users").ID, State: api.DatabaseRunning, Message: "x",
@@ -95,7 +95,7 @@ func (f *fixture) logs(tail int, after int64) (lines []string, cursor int64) {
 }
 
 func TestLogs(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.reportLogLines(1, 3, "\x00")
 		f.reportLogLines(2, 4, "\x00")
 		lines, _ := f.logs(0, 0)
@@ -140,7 +140,7 @@ func TestConcurrentReportsStoreLinesOnce(t *testing.T) {
 }
 
 func TestLogLimits(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.Exec(t, `
 			WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 4999)
 			INSERT INTO database_logs (database_id, seq, at_ns, received_at, line) SELECT $1, i, i, i, $2 FROM n`,
@@ -177,7 +177,7 @@ func runningDeployment(deploymentID string) api.DeploymentReport {
 }
 
 func TestRestoredServerAdoptsDatabases(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		found := []api.DatabaseStatus{
 			unknownDatabase(f.unrecordedID("users"), "users"), unknownDatabase(f.unrecordedID("orders"), "orders"),
 		}
@@ -202,7 +202,7 @@ func TestRestoredServerAdoptsDatabases(t *testing.T) {
 }
 
 func TestNodeCannotInventDatabases(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		attacker := f.JoinDatabaseNode(t, "attacker")
 		f.restoreServer()
 		report := func(id, name string) {
@@ -233,7 +233,7 @@ func TestNodeCannotInventDatabases(t *testing.T) {
 // the server's authenticity check. A restored server therefore adopts only databases that
 // were created between its backup and the restore.
 func TestNodeCannotReclaimRemovedDatabase(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		removed := unknownDatabase(f.unrecordedID("users"), "users")
 		f.restoreServer()
 		// adopted simulates a restore restoreDay days after the database was created, from a
@@ -252,7 +252,7 @@ func TestNodeCannotReclaimRemovedDatabase(t *testing.T) {
 }
 
 func TestNodeCannotInventVolumeBackups(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		report := api.DatabaseReport{Backups: []api.LocalBackup{{
 			BackupID: "bk_1", SizeBytes: 1, SHA256: strings.Repeat("0", 64), CreatedAt: f.Clock.Now(),
@@ -266,7 +266,7 @@ func TestNodeCannotInventVolumeBackups(t *testing.T) {
 }
 
 func TestRestoredServerRepairsPassword(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d, oldPassword := f.deployShop("orders"), f.password
 		f.restoreServer()
 		newer := unknownDatabase(f.id, "orders")
@@ -293,7 +293,7 @@ func TestRestoredServerRepairsPassword(t *testing.T) {
 // orphan (a deployment that the server has no record of), because it could not give the
 // new password to that app.
 func TestPasswordRepairDoesNotCutOffOrphans(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.deploy("shop", linkedApp("orders")).must(t).Items[0]
 		orphan := api.UnexpectedDeployment{
 			DeploymentReport: runningDeployment(d.ID), AppID: d.AppID, App: "shop", Revision: 1,
@@ -317,7 +317,7 @@ func TestPasswordRepairDoesNotCutOffOrphans(t *testing.T) {
 }
 
 func TestRolledBackNodeGetsCurrentPassword(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		snapshot := f.status(api.DatabaseRunning)
 		f.provision(f.rotate().must(t).CommandID)
 		f.reconcile()

@@ -26,7 +26,7 @@ func (f *fixture) reportFrom(a *servertest.Agent) error {
 }
 
 func TestReplacementTakesOverDatabase(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployShop("orders")
 		stop := f.stop().must(t)
 		var waiting api.Operation
@@ -54,7 +54,7 @@ func TestReplacementTakesOverDatabase(t *testing.T) {
 }
 
 func TestReplacementOfRevokedNodeTakesOverDatabase(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.revoke()
 		next := f.JoinWith(t, api.CreateJoinTokenRequest{Replaces: "db-1"}, api.JoinRequest{})
 		f.check(f.reportFrom(next))
@@ -65,7 +65,7 @@ func TestReplacementOfRevokedNodeTakesOverDatabase(t *testing.T) {
 }
 
 func TestOnlyOneReplacementTakesOverDatabase(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		sibling := f.JoinUnapproved(t, api.CreateJoinTokenRequest{Name: "db-2", Replaces: f.ID}, api.JoinRequest{})
 		unrelated := f.JoinWith(t, api.CreateJoinTokenRequest{Replaces: f.Join(t, "db-3").ID}, api.JoinRequest{})
 		f.rejoin()
@@ -80,7 +80,7 @@ func TestOnlyOneReplacementTakesOverDatabase(t *testing.T) {
 }
 
 func TestTakeoverAppliesPendingPassword(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		oldPassword := f.password
 		f.rotate().must(t)
 		f.rejoin()
@@ -94,7 +94,7 @@ func TestTakeoverAppliesPendingPassword(t *testing.T) {
 }
 
 func TestRemovedDatabaseIsNotTakenOver(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		wantEvents := func(when string, want int) {
 			t.Helper()
 			kinds := slices.DeleteFunc(f.EventKinds(t, f.id), func(k string) bool { return k != "database_unmanaged" })

@@ -90,7 +90,7 @@ func (f *fetcher) download(ctx context.Context, l location, ref, packPath string
 	}
 	err = f.fetchPack(ctx, s, l, newUploadPackRequest(refs, t), packPath)
 	switch {
-	case err == nil, errors.As(err, new(*fs.PathError)): // a problem with the server's disk
+	case err == nil, errors.As(err, new(*fs.PathError)): // success, or a local file system error
 		return t, err
 	case strings.Contains(err.Error(), "not our ref"):
 		return t, missingCommitError(l, t.commit)
@@ -141,13 +141,13 @@ func missingCommitError(l location, hash plumbing.Hash) error {
 	return api.Errorf(api.Invalid, "%s has no commit %s on any branch or tag; push it first", l, hash)
 }
 
-// newUploadPackRequest asks for the target without its history. If the host serves only the
-// commits that refs point to, it asks for all branches and tags instead.
+// newUploadPackRequest asks for the target without its history. If no ref points to the
+// target and the host does not serve such commits, it asks for all branches and tags instead.
 func newUploadPackRequest(refs *packp.AdvRefs, t target) *packp.UploadPackRequest {
 	req := packp.NewUploadPackRequestFromCapabilities(refs.Capabilities)
 	req.Capabilities.Delete(capability.ThinPack)
-	// Azure DevOps requires this capability, which has no effect on a first fetch.
-	// Set fails only for capabilities that take arguments.
+	// Azure DevOps requires multi_ack_detailed, so request it instead of multi_ack.
+	// Neither affects a first fetch. Set fails only for capabilities that take arguments.
 	req.Capabilities.Delete(capability.MultiACK)
 	_ = req.Capabilities.Set(capability.MultiACKDetailed)
 	advertised := slices.Contains(slices.Collect(maps.Values(refs.References)), t.want) ||
@@ -197,8 +197,8 @@ func (f *fetcher) unpack(
 	ctx context.Context, l location, packPath string, commit *api.GitCommit, dir string,
 ) ([]submodule, error) {
 	select {
-	case f.indexing <- struct{}{}:
-		defer func() { <-f.indexing }()
+	case f.unpackSem <- struct{}{}:
+		defer func() { <-f.unpackSem }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

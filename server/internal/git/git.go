@@ -52,14 +52,14 @@ type Service struct {
 	dir       string
 	limits    Limits
 	transport *http.Transport
-	indexing  chan struct{} // semaphore for unpacking a packfile, which needs the most memory
+	unpackSem chan struct{} // semaphore for unpacking a packfile, which needs the most memory
 }
 
 // New returns a Service. It does no I/O.
 func New(cfg Config) *Service {
 	return &Service{
 		store: cfg.Store, vault: cfg.Vault, dir: cfg.Dir, limits: cmp.Or(cfg.Limits, defaultLimits()),
-		transport: newTransport(), indexing: make(chan struct{}, 1),
+		transport: newTransport(), unpackSem: make(chan struct{}, 1),
 	}
 }
 

@@ -22,7 +22,7 @@ func (s *Service) Cursors(ctx context.Context, req api.CursorsRequest) (res api.
 	timeout := time.NewTimer(time.Duration(req.WaitS) * time.Second)
 	defer timeout.Stop()
 	for {
-		res.Cursors, err = s.authorizedCursors(ctx, nodeID)
+		res.Cursors, err = s.loadCursors(ctx, nodeID)
 		if err != nil || res.ETag() != strings.TrimPrefix(req.IfNoneMatch, "W/") || req.WaitS == 0 {
 			return res, err
 		}
@@ -53,7 +53,7 @@ func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) 
 		ctx, cancel = context.WithTimeout(ctx, streamReadTimeout)
 		defer cancel()
 	}
-	cursors, err := s.authorizedCursors(ctx, nodeID)
+	cursors, err := s.loadCursors(ctx, nodeID)
 	if err == nil {
 		data, err = json.Marshal(cursors)
 	}
@@ -66,9 +66,9 @@ func (s *Service) CursorsJSON(ctx context.Context, nodeID string) (data []byte) 
 	return data
 }
 
-// authorizedCursors combines the node's stored cursors with those held in memory.
+// loadCursors combines the node's stored cursors with those held in memory.
 // It fails if the node has been revoked since the request started.
-func (s *Service) authorizedCursors(ctx context.Context, nodeID string) (api.Cursors, error) {
+func (s *Service) loadCursors(ctx context.Context, nodeID string) (api.Cursors, error) {
 	ctx = s.store.SyncCaches(ctx)
 	c, err := s.nodes.StoredCursors(ctx, nodeID)
 	if err == nil {

@@ -138,7 +138,7 @@ func (s *Service) Heartbeat(ctx context.Context, req api.HeartbeatRequest) (res 
 // and the list of missing results are cached. The other fields need a query, and are set
 // only if the heartbeat included the hello field (host details).
 func (s *Service) fillResponse(ctx context.Context, nodeID string, hello bool, res *api.HeartbeatResponse) (err error) {
-	if res.Cursors, err = s.authorizedCursors(ctx, nodeID); err != nil {
+	if res.Cursors, err = s.loadCursors(ctx, nodeID); err != nil {
 		return err
 	}
 	if res.ResultsRequested, err = s.commands.MissingResults(ctx, nodeID); err != nil || !hello {

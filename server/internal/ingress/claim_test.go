@@ -12,7 +12,7 @@ import (
 )
 
 func TestRouteConflictErrorNamesOwningApp(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.must(f.plan("blog", "b", rootRoute)) // a plan does not reserve the route
 		f.deploy("shop", "a", rootRoute)
 		sameRoute := api.Route{Host: "SHOP.example.com.", Path: "/"}
@@ -36,7 +36,7 @@ func TestRouteConflictErrorNamesOwningApp(t *testing.T) {
 }
 
 func TestOnlyOneConcurrentDeployGetsRoute(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		var wg sync.WaitGroup
 		for i := range 6 {
 			wg.Go(func() {
@@ -51,7 +51,7 @@ func TestOnlyOneConcurrentDeployGetsRoute(t *testing.T) {
 }
 
 func TestAppsCannotUseServerHostnames(t *testing.T) {
-	eachDB(t, func(_ *testing.T, f *fixture) {
+	forEachBackend(t, func(_ *testing.T, f *fixture) {
 		f.Reconfigure(func(c *wiring.Config) { c.PublicURL, c.AgentURL = "https://UI.test", "https://api.test:8443" })
 		f.wantError(errorOf(f.plan("x", "a", api.Route{Host: "ui.test", Path: "/x"})), api.RouteConflict, "server")
 		f.wantError(errorOf(f.plan("x", "a", api.Route{Host: "api.test"})), api.RouteConflict, "server")
@@ -61,7 +61,7 @@ func TestAppsCannotUseServerHostnames(t *testing.T) {
 }
 
 func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.finishDeploy(f.deploy("broken", "a", rootRoute), api.OutcomeFailed)
 		f.deployAndSucceed("shop", "a", rootRoute)
 
@@ -82,7 +82,7 @@ func TestRouteIsReservedWhileRevisionMayRun(t *testing.T) {
 }
 
 func TestOfflineNodeDoesNotReserveRemovedRoute(t *testing.T) {
-	eachDB(t, func(_ *testing.T, f *fixture) {
+	forEachBackend(t, func(_ *testing.T, f *fixture) {
 		f.deployAndSucceed("shop", "", rootRoute)
 		f.setOfflineExcept()
 		f.wantError(errorOf(f.plan("blog", "b", rootRoute)), api.RouteConflict, "app shop")
@@ -104,7 +104,7 @@ func TestOfflineNodeDoesNotReserveRemovedRoute(t *testing.T) {
 }
 
 func TestChangingTLSOfASharedHost(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		plainRoot := api.Route{Host: host, TLS: api.TLSNone}
 		plainBlog := api.Route{Host: host, Path: "/blog", TLS: api.TLSNone}
 		admin, deployer := f.ctx, servertest.Operator(t, api.ScopeDeploy)
@@ -127,7 +127,7 @@ func TestChangingTLSOfASharedHost(t *testing.T) {
 }
 
 func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.must(f.uploadCertificate(host))
 		d := f.deploy("shop", "a", customCertRoute).Items[0]
 		data := f.a.AckSecrets(t, d.CommandID).RecoveryData
@@ -155,7 +155,7 @@ func TestAdoptingOrphanedDeploymentReservesRoutes(t *testing.T) {
 }
 
 func TestNewRouteRequiresAccessToTheAppsOfItsHost(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployAndSucceed("shop", "a", rootRoute, api.Route{Host: "*.example.com", TLS: api.TLSNone})
 		limited := servertest.Operator(t, api.ScopeDeploy, "blog")
 		for _, r := range []api.Route{{Host: "login.example.com"}, {Host: host, Path: "/login"}} {

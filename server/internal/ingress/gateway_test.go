@@ -23,10 +23,10 @@ var (
 	plainRoute  = api.Route{Host: host, TLS: api.TLSNone}
 )
 
-// eachMesh is like eachDB, but a is a gateway that serves the mesh nodes b and c.
+// eachMesh is like forEachBackend, but a is a gateway that serves the mesh nodes b and c.
 // Node c has no labels.
 func eachMesh(t *testing.T, test func(*testing.T, *fixture)) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.c = f.Join(t, "c")
 		f.c.Heartbeat(t, api.HeartbeatRequest{})
 		f.FlushAndSweep(t)
@@ -117,7 +117,7 @@ func TestGatewayGetsTheRoutesOfItsNodes(t *testing.T) {
 }
 
 func TestMeshSettingsChangeRoutesDocument(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		mesh := func(a *servertest.Agent) *api.MeshRoutes { d, _ := f.fetchRoutes(a); return d.Mesh }
 		f.wantNudge(f.b, func() { f.b.PutMesh(t, memberSettings) })
 		f.wantEqual("mesh node", mesh(f.b), &api.MeshRoutes{})
@@ -271,7 +271,7 @@ func TestNodeCannotTakeBackAReleasedHost(t *testing.T) {
 }
 
 func TestNodeCannotTakeBackACertificate(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.must(f.uploadCertificate(host))
 		first := f.deploy("shop", "a", customCertRoute)
 		f.finishDeploy(first, api.OutcomeSucceeded)

@@ -34,7 +34,7 @@ type fixture struct {
 	c    *servertest.Agent // only in tests of the mesh
 }
 
-func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Fleet: fleet, t: t, ctx: servertest.Admin(t), a: fleet.Join(t, "a"), b: fleet.Join(t, "b")}
 		f.Exec(t, `UPDATE nodes SET labels = '{"site": "x"}'`)

@@ -20,7 +20,7 @@ import (
 )
 
 func TestNodeRequirements(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		enable := api.PutNodeIngressRequest{Node: "b", IngressSettings: ingressOn}
 		f.b.Heartbeat(t, api.HeartbeatRequest{Hello: &api.Hello{Capabilities: []string{api.CapabilityAppServices}}})
 		f.wantError(errorOf(f.Ingress.Put(f.ctx, enable)), api.CapabilityMissing, "upgrade")
@@ -38,7 +38,7 @@ func TestNodeRequirements(t *testing.T) {
 }
 
 func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.wantEqual("unconfigured", f.getIngress(f.b), api.NodeIngress{Node: "b", Applied: true})
 		f.wantEqual("unreported", f.getIngress(f.a), api.NodeIngress{Node: "a", Settings: ingressOn})
 		busy := &api.IngressHealth{Reason: api.IngressPortInUse, Message: "port 80 is in use"}
@@ -60,7 +60,7 @@ func TestHealthIsReportedOnlyForAppliedSettings(t *testing.T) {
 }
 
 func TestNodeIsNotifiedWhenRoutesChange(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		var res api.DeployAppResponse
 		f.wantNudge(f.a, func() { res = f.deploy("shop", "", rootRoute) })
 		f.wantContains("warnings", res.Warnings, "`beckon node set b --ingress`")
@@ -109,7 +109,7 @@ func TestOversizedRoutingTableIsRejected(t *testing.T) {
 }
 
 func TestCertificateLifecycle(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.b.PutIngress(t, ingressOn)
 		f.wantError(errorOf(f.plan("shop", "a", customCertRoute)), api.Invalid, "does not exist")
 		wildcard := api.Route{Host: "*.example.com", Certificate: "site"}
@@ -152,7 +152,7 @@ func TestCertificateLifecycle(t *testing.T) {
 }
 
 func TestRestorePausesIngressChanges(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployAndSucceed("shop", "a", rootRoute)
 		f.a.ReportIngress(t, reportOf(api.RouteActive, ""))
 		before := f.cursor(f.a)
@@ -183,7 +183,7 @@ func TestRestorePausesIngressChanges(t *testing.T) {
 }
 
 func TestCertificateMustWorkWithTLS(t *testing.T) {
-	eachDB(t, func(_ *testing.T, f *fixture) {
+	forEachBackend(t, func(_ *testing.T, f *fixture) {
 		key, err := ecdsa.GenerateKey(elliptic.P224(), rand.Reader)
 		f.must(key, err)
 		leaf := &x509.Certificate{DNSNames: []string{host}, NotAfter: f.Clock.Now().Add(time.Hour)}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestListRoutesShowsTheWorstStatus(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		check := func(nodeName, want string) api.RouteSummary {
 			t.Helper()
 			r := f.listRoutes(api.ListRoutesRequest{Node: nodeName})[0]
@@ -42,7 +42,7 @@ func TestListRoutesShowsTheWorstStatus(t *testing.T) {
 }
 
 func TestNodeReportsAreSanitized(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.deployAndSucceed("shop", "a", rootRoute)
 		f.b.PutIngress(t, ingressOn)
 		f.deployAndSucceed("blog", "b", api.Route{Host: "blog.example.com"})
@@ -73,7 +73,7 @@ func TestNodeReportsAreSanitized(t *testing.T) {
 }
 
 func TestOnlyFailuresAndIssuedCertificatesRecordEvents(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		hosts := []string{host, "www.example.com", "shop.localhost"}
 		f.deployAndSucceed("shop", "a", rootRoute, api.Route{Host: hosts[1]}, api.Route{Host: hosts[2]})
 		f.Exec(t, `DELETE FROM events`)
@@ -107,7 +107,7 @@ func TestOnlyFailuresAndIssuedCertificatesRecordEvents(t *testing.T) {
 }
 
 func TestListRoutesShowsAppliedNotDesiredState(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		list := func() api.RouteSummary { return f.listRoutes(api.ListRoutesRequest{})[0] }
 		f.deployAndSucceed("shop", "a", api.Route{Host: host, Port: 81})
 		change := f.deploy("shop", "a", api.Route{Host: host, Port: 82})

@@ -25,7 +25,7 @@ func newFixture(t *testing.T, fleet *servertest.Fleet) fixture {
 	return f
 }
 
-func eachDB(t *testing.T, fn func(*testing.T, fixture)) {
+func forEachBackend(t *testing.T, fn func(*testing.T, fixture)) {
 	t.Helper()
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { fn(t, newFixture(t, fleet)) })
 }

@@ -17,7 +17,7 @@ import (
 )
 
 func TestSnapshotIsVisibleOnlyAfterCommit(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		first := f.UploadSnapshot(t, resources("Pod/shop/old")...)
 		f.wantVisible()
 		f.wantState(api.InventoryPending, "first snapshot")
@@ -55,7 +55,7 @@ func TestSnapshotIsVisibleOnlyAfterCommit(t *testing.T) {
 }
 
 func TestDeltas(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		id := f.SyncInventory(t, resources("Node/n", "Pod/shop/a", "Pod/shop/a-1", "Pod/shop/b")...)
 		changed := resources("Pod/shop/b")
 		changed[0].Status, changed[0].Labels = "CrashLoopBackOff", map[string]string{"app": "b"}
@@ -93,7 +93,7 @@ func TestDeltas(t *testing.T) {
 }
 
 func TestStorageIsBounded(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		var id string
 		for range 4 {
 			f.UploadSnapshot(t, pods("a", 3)...)
@@ -118,7 +118,7 @@ func TestStorageIsBounded(t *testing.T) {
 }
 
 func TestUnusualResourcesAreSanitized(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		sent := resources("Pod/a/large", "Pod/a/odd")
 		sent[0].Status, sent[0].Labels = "Running", map[string]string{}
 		for i := range 100 {
@@ -146,7 +146,7 @@ func TestUnusualResourcesAreSanitized(t *testing.T) {
 }
 
 func TestListByCollectorNameReturnsAllItsKinds(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		want := []string{"CronJob/a/report", "Deployment/a/web", "StatefulSet/a/db"}
 		f.SyncInventory(t, resources(append([]string{"Pod/a/web"}, want...)...)...)
 		req := api.ListClusterResourcesRequest{Kind: "workloads", PageRequest: api.PageRequest{Limit: 1}}
@@ -157,7 +157,7 @@ func TestListByCollectorNameReturnsAllItsKinds(t *testing.T) {
 }
 
 func TestListFiltersAndOrder(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		// A linguistic collation would ignore the punctuation.
 		all := []string{
 			"Ingress/a/web", "IngressClass/nginx", "Namespace/a", "Pod/a/web-2", "Pod/a/web1", "Pod/a/z",
@@ -186,7 +186,7 @@ func TestListFiltersAndOrder(t *testing.T) {
 }
 
 func TestCollectorFailuresMakeInventoryStale(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		id := f.SyncInventory(t)
 		reportNodes := func(state api.CollectorState, message string) {
 			t.Helper()
@@ -206,7 +206,7 @@ func TestCollectorFailuresMakeInventoryStale(t *testing.T) {
 }
 
 func TestNarrowingTheScopeDeletesResources(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		all := resources("Job/a/j", "Namespace/a", "Namespace/a-b", "Node/a", "Pod/a/p", "Pod/a-b/p", "Service/b/s")
 		id, old := f.SyncInventory(t, all...), f.Cluster(t, f.ID).Scope
 		f.update(api.UpdateClusterRequest{Tier: new(2)})
@@ -238,7 +238,7 @@ func TestNarrowingTheScopeDeletesResources(t *testing.T) {
 }
 
 func TestPrune(t *testing.T) {
-	eachDB(t, func(t *testing.T, f fixture) {
+	forEachBackend(t, func(t *testing.T, f fixture) {
 		prune := func(after time.Duration) {
 			t.Helper()
 			f.Clock.Advance(after)

@@ -31,7 +31,7 @@ type fixture struct {
 	agents    []*servertest.Agent
 }
 
-func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(t, newFixture(t, fleet)) })
 }
 

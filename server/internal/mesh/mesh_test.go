@@ -19,7 +19,7 @@ import (
 )
 
 func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		a := f.join("office")
 		f.wantEqual("unconfigured", f.getNodeMesh(a), api.NodeMesh{Node: "office", Presence: api.Online, Applied: true})
 		f.wantNotified("", "", func() { f.wantEqual("never enabled", a.PutMesh(t, api.MeshSettings{}).Applied, true) })
@@ -75,7 +75,7 @@ func TestNodeJoinsAndLeavesTheMesh(t *testing.T) {
 }
 
 func TestNodeRequirements(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		a := f.join("office")
 		f.wantError(f.tryPutMesh(a, gatewaySettings), api.Conflict, "`beckon node set office --ingress`")
 		f.wantError(f.tryPutMesh(a, api.MeshSettings{Enabled: true, Endpoint: "198.19.0.9"}), api.Conflict, "inside")
@@ -92,7 +92,7 @@ func TestNodeRequirements(t *testing.T) {
 }
 
 func TestMeshReadyCondition(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for want, h := range map[string]*api.MeshHealth{
 			"True Configured ":            {Ready: true},
 			"False RangeConflict overlap": {Reason: api.MeshRangeConflict, Message: "overlap"},
@@ -111,7 +111,7 @@ func TestMeshReadyCondition(t *testing.T) {
 }
 
 func TestPeersFollowLabels(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		berlin := api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "berlin"}}
 		edge, office := f.addMeshNode("edge", berlin), f.addMeshNode("office", memberSettings)
 		f.wantServed("vps>edge, vps>home, vps>office")
@@ -154,7 +154,7 @@ func TestPeersFollowLabels(t *testing.T) {
 }
 
 func TestRemovedNodeIsWithdrawnFromItsPeers(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		second, office := f.addMeshNode("second", gatewaySettings), f.addMeshNode("office", memberSettings)
 		f.wantNotified("second vps", "second vps", func() { f.revoke(office) })
 		f.wantPeers(f.vps, "home second")
@@ -192,7 +192,7 @@ func TestGatewayCannotBeAssignedTooManyRoutes(t *testing.T) {
 }
 
 func TestAddressAllocationAndRangeChanges(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.wantNotified("", "", func() { f.must(nil, f.setRange(api.DefaultMeshCIDR)) })
 		f.join("outside")
 		f.wantNotified("home vps", "", func() { f.must(nil, f.setRange("198.19.0.0/29")) })
@@ -228,7 +228,7 @@ func (f *fixture) simulateRestore() {
 }
 
 func TestRestoreReportsAddressAndPeerDifferences(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		want := func(edit func(*api.MeshReport), reason string) {
 			t.Helper()
 			f.home.ReportMesh(t, edit)
@@ -256,7 +256,7 @@ func TestRestoreReportsAddressAndPeerDifferences(t *testing.T) {
 }
 
 func TestRestorePausesMeshChanges(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		office, earlier, unrelated := f.join("office"), f.join("earlier"), f.join("unrelated")
 		f.join("outside")
 		f.revoke(earlier)

@@ -23,7 +23,7 @@ func unreachable(reason api.PeerReason) func(*api.MeshReport) {
 }
 
 func TestKeysAreUnique(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		office, key := f.addMeshNode("office", memberSettings), servertest.MeshKey(f.home.ID)
 		f.wantNotified("", "", func() {
 			f.wantError(office.TryReportMesh(t, withKey(key)), api.Conflict, "generate a new key")
@@ -48,7 +48,7 @@ func TestKeysAreUnique(t *testing.T) {
 }
 
 func TestEndpoints(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for _, tt := range []struct{ local, client, want string }{
 			{"203.0.113.1", "198.51.100.1", "203.0.113.1:51820"},
 			{"10.0.0.5", "198.51.100.1", "198.51.100.1:51820"},
@@ -78,7 +78,7 @@ func TestEndpoints(t *testing.T) {
 }
 
 func TestKeyAndEndpointChangesAreRateLimited(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.vps.PutMesh(t, gatewaySettings) // resets the limit
 		changeKey := func(i int) error { return f.vps.TryReportMesh(t, withKey(servertest.MeshKey(fmt.Sprint(i)))) }
 		for i := range 10 {
@@ -97,7 +97,7 @@ func TestKeyAndEndpointChangesAreRateLimited(t *testing.T) {
 }
 
 func TestReportsAreSanitized(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		office := f.addMeshNode("office", memberSettings)
 		f.vps.ReportMesh(t, nil)
 		hostile := "\x1b[31m\x00a\nb" + strings.Repeat("x", 2*api.MaxMessage)
@@ -124,7 +124,7 @@ func TestReportsAreSanitized(t *testing.T) {
 }
 
 func TestEvents(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.addMeshNode("office", memberSettings)
 		wantEvents := func(want string) {
 			t.Helper()
@@ -188,7 +188,7 @@ func TestTunnelStatus(t *testing.T) {
 		{"gateway down", "vps", nil, noHandshake, "unreachable NoHandshake vps is offline"},
 		{"both offline", "home vps", nil, nil, "connected  both nodes are offline"},
 	}
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		want := func(name, prefix string) {
 			t.Helper()
 			item := f.tunnels(api.ListMeshTunnelsRequest{Node: "home"}).Items[0]
@@ -222,7 +222,7 @@ func TestTunnelStatus(t *testing.T) {
 }
 
 func TestListTunnels(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.addMeshNode("second", gatewaySettings)
 		f.addMeshNode("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
 		since := f.Clock.Now()

@@ -27,7 +27,7 @@ func (f *fixture) insertNodes(n int, settings api.MeshSettings) {
 }
 
 func TestAddingANodeUpdatesOnlyItsPeers(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.addMeshNode("edge", api.MeshSettings{Enabled: true, Gateway: true, GatewayLabels: api.Labels{"site": "x"}})
 		f.insertNodes(997, memberSettings)
 		a := f.join("new")

@@ -30,7 +30,7 @@ type fixture struct {
 	attempts map[string][]string // message bodies by host
 }
 
-func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, fn func(*testing.T, *fixture)) {
 	t.Helper()
 	servertest.EachDBSynctest(t, func(t *testing.T, fleet *servertest.Fleet) {
 		f := &fixture{Fleet: fleet, t: t, attempts: map[string][]string{}}
@@ -114,7 +114,7 @@ func (f *fixture) expectFirstChannel(pending, dropped int, lastError string) {
 }
 
 func TestHungChannelDoesNotDelayOthers(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putChannel("a", "hung")
 		f.putChannel("b", "up")
 		f.enqueue(3)
@@ -133,7 +133,7 @@ func TestHungChannelDoesNotDelayOthers(t *testing.T) {
 }
 
 func TestFailingChannelBacksOffAndIsBounded(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.putChannel("a", "down")
 		f.enqueue(202)
 		f.expectSentWithin(100, "down", "3", "3", "3", "3") // at 0, 10, 30 and 70 seconds

@@ -30,7 +30,7 @@ services:
 
 func TestComposeProjectInRepository(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		repo := gitserver.Start(t).Repo("team/web")
 		hash := repo.Commit("first", map[string]string{
 			"compose.yaml": project, "web/Dockerfile": "FROM scratch", "config/a": "1",
@@ -70,7 +70,7 @@ func TestComposeProjectInRepository(t *testing.T) {
 }
 
 func TestGitSourceInSubmittedSpecIsIgnored(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		def := definition(api.Service{Image: "nginx"})
 		def.Spec.Source = fromGit("https://git.example.com/web").Git
 		contains(t, "warnings", f.deploy(def).must(t).Warnings, "source is ignored")
@@ -80,7 +80,7 @@ func TestGitSourceInSubmittedSpecIsIgnored(t *testing.T) {
 
 func TestShutdownAndCancelInterruptGitFetch(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		started, interrupted := make(chan struct{}), make(chan struct{})
 		host := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			started <- struct{}{}
@@ -130,7 +130,7 @@ func TestFetchIsCanceledThroughAnotherServer(t *testing.T) {
 
 func TestComposeErrorIsHiddenFromReadTokensAndEvents(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		repo := gitserver.Start(t).Repo("team/web")
 		repo.Commit("first", map[string]string{"compose.yaml": project, ".env": `PASSWORD="hunter2`})
 		id := f.startBuild(fromGit(repo.URL))
@@ -144,7 +144,7 @@ func TestComposeErrorIsHiddenFromReadTokensAndEvents(t *testing.T) {
 
 func TestPanicFailsBuild(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		id := f.startBuild(fromGit("https://git.example.com/web"))
 		withoutSources := pipeline.New(pipeline.Config{
 			Store: f.Store, Apps: f.Apps, Builds: f.Builds, Log: slog.New(slog.DiscardHandler),

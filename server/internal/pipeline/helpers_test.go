@@ -35,7 +35,7 @@ type fixture struct {
 
 var siteA = api.Placement{Labels: api.Labels{"site": "a"}}
 
-func eachDB(t *testing.T, test func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, test func(*testing.T, *fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(t, newFixture(t, fleet)) })
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 func TestDeployPushedImage(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		def := definition(api.Service{Image: "beckon.internal/base:1", PullPolicy: api.PullMissing})
 		f.deploy(def).wantError(t, api.NotFound, "beckon image push")
 		f.push("base", "1", "linux/arm64", "v0")
@@ -42,7 +42,7 @@ func TestDeployPushedImage(t *testing.T) {
 }
 
 func TestAppWithHostAccessRejectsImageTagPushedByNonAdmin(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const tag = "beckon.internal/web:1"
 		ci, hostAccess := f.as(api.ScopeDeploy), api.ContainerOptions{Privileged: true}
 		privileged := func(image string) api.AppDefinition {
@@ -73,7 +73,7 @@ func TestAppWithHostAccessRejectsImageTagPushedByNonAdmin(t *testing.T) {
 }
 
 func TestOnlyAdminCanOverwriteOrDeleteTagUsedByAppWithHostAccess(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		const tag = "beckon.internal/web:1"
 		ci := f.as(api.ScopeDeploy)
 		f.push("web", "1", "linux/amd64", "deployed")
@@ -94,7 +94,7 @@ func TestOnlyAdminCanOverwriteOrDeleteTagUsedByAppWithHostAccess(t *testing.T) {
 }
 
 func TestHostAccessAppDoesNotReuseEarlierBuilds(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		def := f.fromSource("v1")
 		f.startBuild(def)
 		equal(t, "HostAccess of the first build", f.runBuilds()[0].HostAccess, false)
@@ -110,7 +110,7 @@ func TestHostAccessAppDoesNotReuseEarlierBuilds(t *testing.T) {
 }
 
 func TestDeployCommandWithPushedImageNeedsDigestAndAccess(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		pushed := f.push("base", "1", "linux/amd64", "v1")
 		send := func(f *fixture, image string) outcome[api.SendCommandResponse] {
 			payload := try(json.Marshal(api.DeployPayload{
@@ -127,7 +127,7 @@ func TestDeployCommandWithPushedImageNeedsDigestAndAccess(t *testing.T) {
 }
 
 func TestMirrorSettingPersistsAcrossDeploys(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.push("web", "1", "linux/amd64", "v1")
 		def := definition(api.Service{Image: "beckon.internal/web:1"})
 		def.Spec.Services["local"] = api.Service{Image: "local:1", PullPolicy: api.PullNever}
@@ -148,7 +148,7 @@ func TestMirrorSettingPersistsAcrossDeploys(t *testing.T) {
 
 func TestMirror(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		config, manifest := image("linux/amd64", "upstream")
 		upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			content := config
@@ -175,7 +175,7 @@ func TestMirror(t *testing.T) {
 
 func TestRollbackToMissingImage(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		first := f.buildAndDeploy(f.fromSource("v1"))
 		f.buildAndDeploy(f.fromSource("v2"))
 		equal(t, "RemoveAll()", os.RemoveAll(f.Config.RegistryStorage.String()), nil)
@@ -193,7 +193,7 @@ func TestRollbackToMissingImage(t *testing.T) {
 
 func TestAutomaticRollbackOfBuiltApp(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		other := f.join("node-2", "amd64", siteA.Labels)
 		first := f.buildAndDeploy(f.fromSource("v1"))
 		f.runDeploy(other)
@@ -226,7 +226,7 @@ func (f *fixture) useBaseImage(image string) outcome[api.ManifestDigest] {
 }
 
 func TestBuildOnNonBuilderCannotReadImagesOfOtherApps(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for _, repository := range []string{"base", "web/base", "payroll", "payroll/web"} {
 			f.push(repository, "1", "linux/amd64", repository)
 		}
@@ -245,7 +245,7 @@ func TestBuildOnNonBuilderCannotReadImagesOfOtherApps(t *testing.T) {
 
 func TestWebhookBuildCannotUseRegistryImagesNewToApp(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for _, repository := range []string{"node", "redis", "payroll"} {
 			f.push(repository, "1", "linux/amd64", repository)
 		}

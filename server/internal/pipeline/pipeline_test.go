@@ -19,7 +19,7 @@ import (
 )
 
 func TestNodesGetOnlyTheBuiltImage(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		try(f.Secrets.Set(f.ctx, api.SetSecretRequest{Secret: "db", Values: map[string]string{"VITE_PW": "1"}})).must(t)
 		sources := f.upload("sources", true)
 		def := definition(api.Service{
@@ -72,7 +72,7 @@ func TestNodesGetOnlyTheBuiltImage(t *testing.T) {
 }
 
 func TestOnlyDeployStartsABuild(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		first := f.buildAndDeploy(f.fromSource("v1"))
 		p := try(f.Apps.Plan(f.ctx, api.PlanAppRequest{App: "web"})).must(t)
 		equal(t, "plan", p.Services, []api.ServicePlan{{Name: "web", Action: api.ServiceUnchanged, Build: true}})
@@ -108,7 +108,7 @@ func TestOnlyDeployStartsABuild(t *testing.T) {
 
 func TestBuildsEachPlatformOnce(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		arm := f.join("node-2", "arm64", siteA.Labels)
 		def := f.fromSource("v1")
 		def.Spec.Services["web"].Build.Platforms = []string{"linux/x86_64"}
@@ -125,7 +125,7 @@ func TestBuildsEachPlatformOnce(t *testing.T) {
 }
 
 func TestInvalidDeployStartsNoBuild(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		build := &api.BuildSpec{Context: f.upload("v1", true)}
 		f.deploy(definition(api.Service{Build: &api.BuildSpec{Context: f.upload("plain", false)}})).
 			wantError(t, api.Invalid, "encrypt=true")
@@ -145,7 +145,7 @@ func TestInvalidDeployStartsNoBuild(t *testing.T) {
 
 func TestImageBuiltOnNonBuilderRunsOnlyOnThatNode(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.setBuilder(api.BuilderSettings{})
 		def := f.fromSource("v1")
 		def.Placement = api.Placement{Node: "builder"}
@@ -161,7 +161,7 @@ func TestImageBuiltOnNonBuilderRunsOnlyOnThatNode(t *testing.T) {
 
 func TestLaterChangeCancelsBuild(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		id := f.startBuild(f.fromSource("v1"))
 		contains(t, "warnings", try(f.Apps.Delete(f.ctx, api.DeleteAppRequest{App: "web"})).must(t).Warnings, id)
 		f.buildAndDeploy(f.fromSource("v1"))
@@ -184,7 +184,7 @@ func TestLaterChangeCancelsBuild(t *testing.T) {
 }
 
 func TestCanceledBuildCreatesNoRevision(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		id := f.startBuild(f.fromSource("v1"))
 		f.reconcile()
 		f.runTasks()
@@ -205,7 +205,7 @@ func TestCanceledBuildCreatesNoRevision(t *testing.T) {
 
 func TestOperatorIsCheckedAgainAfterBuild(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		token := try(f.Operators.CreateAdminToken(f.ctx)).must(t)
 		revoked := try(f.Operators.AuthenticateToken(f.ctx, token)).must(t)
 		expiring := auth.Operator{ID: "opt_1", Scope: api.ScopeAdmin, ExpiresAt: new(f.Clock.Now().Add(time.Second))}
@@ -246,7 +246,7 @@ func (f *fixture) redeploy(allowHostAccess bool) (res outcome[string]) {
 
 func TestRedeploy(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.buildAndDeploy(f.fromSource("v1"))
 		id := f.redeploy(false).must(t)
 		f.runBuilds()
@@ -275,7 +275,7 @@ func TestRedeploy(t *testing.T) {
 
 func TestStopWarnsAboutBuildAndBlocksRedeploy(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.buildAndDeploy(f.fromSource("v1"))
 		id := f.startBuild(f.fromSource("v2"))
 		contains(t, "warnings", try(f.Apps.Stop(f.ctx, api.ChangeAppRequest{App: "web"})).must(t).Warnings, id)
@@ -285,7 +285,7 @@ func TestStopWarnsAboutBuildAndBlocksRedeploy(t *testing.T) {
 
 func TestRedeployDoesNotDiscardPendingChange(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.buildAndDeploy(f.fromSource("v1"))
 		unchanged := f.startBuild(api.AppDefinition{})
 		f.redeploy(false).must(t)
@@ -300,7 +300,7 @@ func TestRedeployDoesNotDiscardPendingChange(t *testing.T) {
 
 func TestAdoptBuiltApp(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		d := f.buildAndDeploy(f.fromSource("v1"))
 		for _, table := range []string{
 			"rollout_nodes", "rollouts", "deployments", "revisions", "apps", "spec_files", "registry_references",
@@ -322,7 +322,7 @@ func TestAdoptBuiltApp(t *testing.T) {
 
 func TestDeployWaitsForBuildAndRollout(t *testing.T) {
 	testenv.SkipUnlessFull(t)
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.buildAndDeploy(f.fromSource("v1")) // the next build reuses this image
 		f.runInBackground()
 		var wg sync.WaitGroup

@@ -12,7 +12,7 @@ import (
 func TestDecide(t *testing.T) {
 	pastCanary := Rollout{CanaryPassed: true}
 	afterBatch := func(h health) progress { return progress{pending: true, succeeded: true, health: h} }
-	restOffline := func(h health) progress { return progress{succeeded: true, offline: true, health: h} }
+	othersOffline := func(h health) progress { return progress{succeeded: true, offline: true, health: h} }
 	failures := func(n int) progress { return progress{pending: true, failed: true, failures: n} }
 	canary := func(n int) Rollout { return Rollout{Policy: api.RolloutPolicy{Canary: &n}} }
 	for _, tt := range []struct {
@@ -41,9 +41,9 @@ func TestDecide(t *testing.T) {
 		{"at failure limit", pastCanary, failures(3), "paused on_failure"},
 		{"all failed", pastCanary, progress{failed: true, failures: 2}, "failed on_failure"},
 		{"last batch", pastCanary, progress{succeeded: true, health: health{unconfirmed: 1}}, "completed"},
-		{"rest offline, unconfirmed", pastCanary, restOffline(health{unconfirmed: 1}), "running"},
-		{"rest offline, canary went offline", Rollout{}, restOffline(health{wentOffline: 1}), "running"},
-		{"rest offline, canary passed", Rollout{}, restOffline(health{healthy: 1}), "completed"},
+		{"others offline, health unconfirmed", pastCanary, othersOffline(health{unconfirmed: 1}), "running"},
+		{"others offline, canary went offline", Rollout{}, othersOffline(health{wentOffline: 1}), "running"},
+		{"others offline, canary passed", Rollout{}, othersOffline(health{healthy: 1}), "completed"},
 		{"all offline", Rollout{}, progress{offline: true}, "running"},
 		{"nothing to roll back", Rollout{RollbackOf: 2}, progress{offline: true}, "completed"},
 	} {

@@ -39,7 +39,7 @@ type agent struct {
 
 var oneByOne = api.RolloutPolicy{MaxParallel: "1", MinHealthyS: new(0)}
 
-func eachDB(t *testing.T, nodes string, test func(*fixture)) {
+func forEachBackend(t *testing.T, nodes string, test func(*fixture)) {
 	servertest.EachDB(t, func(t *testing.T, fleet *servertest.Fleet) { test(newFixture(t, fleet, nodes)) })
 }
 

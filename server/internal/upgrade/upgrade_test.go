@@ -13,7 +13,7 @@ import (
 )
 
 func TestUpgradeProceedsInBatches(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		t := f.t
 		if cursor := f.heartbeat("a").Upgrade; cursor != nil {
 			t.Errorf("cursor before any upgrade = %d, want none", *cursor)
@@ -64,7 +64,7 @@ func TestUpgradeProceedsInBatches(t *testing.T) {
 }
 
 func TestFailurePausesAndResumeRetries(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
 		first := f.beginUpgrade("a", "2.0.0")
 		f.report("a", first, api.UpgradeRolledBack, "exit status 1")
@@ -101,7 +101,7 @@ func TestFailurePausesAndResumeRetries(t *testing.T) {
 }
 
 func TestUpgradeToRunningVersionClearsFailure(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		for name, state := range map[string]api.UpgradeState{"a": api.UpgradeRolledBack, "b": api.UpgradeFailed} {
 			id := f.upgrade("2.0.0", name)
 			f.report(name, f.beginUpgrade(name, "2.0.0"), state, "exit status 1")
@@ -120,7 +120,7 @@ func TestUpgradeToRunningVersionClearsFailure(t *testing.T) {
 }
 
 func TestInvalidAndDelayedUpgradeReports(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "a b")
 		requestID := f.beginUpgrade("a", "2.0.0")
 		f.report("c", requestID, api.UpgradeFailed, "another node's request")
@@ -144,7 +144,7 @@ func TestInvalidAndDelayedUpgradeReports(t *testing.T) {
 }
 
 func TestIneligibleNodesAreSkipped(t *testing.T) {
-	eachDB(t, "a container old riscv", func(f *fixture) {
+	forEachBackend(t, "a container old riscv", func(f *fixture) {
 		f.agents["container"].hello.Installation = &api.Installation{UpgradesDisabled: "pull a new image"}
 		f.agents["old"].hello.Capabilities = nil
 		f.agents["riscv"].hello.Arch = "riscv64"
@@ -174,7 +174,7 @@ func TestIneligibleNodesAreSkipped(t *testing.T) {
 }
 
 func TestServerRestartKeepsBatches(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
 		requestID := f.beginUpgrade("a", "2.0.0")
 		f.Clock.Advance(time.Hour) // downtime, which does not count toward timeouts
@@ -196,7 +196,7 @@ func TestServerRestartKeepsBatches(t *testing.T) {
 }
 
 func TestOfflineNodesCatchUp(t *testing.T) {
-	eachDB(t, "a b c d e", func(f *fixture) {
+	forEachBackend(t, "a b c d e", func(f *fixture) {
 		f.disconnect("a b c d e")
 		id := f.upgrade("2.0.0", "")
 		f.tick()
@@ -226,7 +226,7 @@ func TestOfflineNodesCatchUp(t *testing.T) {
 }
 
 func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.disconnect("b c")
 		id := f.upgrade("2.0.0", "")
 		f.completeUpgrade("a", "2.0.0")
@@ -262,7 +262,7 @@ func TestCatchUpIsLimitedAndRaisesAlerts(t *testing.T) {
 }
 
 func TestRollbacksStopUpgradesOfReconnectingNodes(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		f.disconnect("b c")
 		id := f.upgrade("2.0.0", "")
 		canary := f.completeUpgrade("a", "2.0.0")
@@ -280,7 +280,7 @@ func TestRollbacksStopUpgradesOfReconnectingNodes(t *testing.T) {
 }
 
 func TestCanaryLosesContact(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
 		f.disconnect("a") // before it fetched the request, so the new version is not the cause
 		f.wantRollout(id, "running a=offline b=updating c=pending")
@@ -301,7 +301,7 @@ func TestCanaryLosesContact(t *testing.T) {
 }
 
 func TestConnectedNodeTimesOut(t *testing.T) {
-	eachDB(t, "a", func(f *fixture) {
+	forEachBackend(t, "a", func(f *fixture) {
 		id := f.upgrade("2.0.0", "")
 		f.elapse(15 * time.Minute)
 		f.wantRollout(id, "failed a=failed")
@@ -318,7 +318,7 @@ func TestConnectedNodeTimesOut(t *testing.T) {
 
 // An outdated agent uses a protocol version that the server no longer supports.
 func TestOutdatedAgentCanBeTheCanary(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		f.disconnect("a b")
 		id := f.upgrade("2.0.0", "")
 		f.agents["a"].protocol = api.SupportedProtocols.Min - 1
@@ -348,7 +348,7 @@ func TestOutdatedAgentContactsAnotherServer(t *testing.T) {
 }
 
 func TestCancelWithdrawsRequestsThatHaveNotBegun(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		req := upgradeRequest("2.0.0", "")
 		req.Rollout = api.RolloutPolicy{Canary: new(0), MaxParallel: "2"}
 		res, err := f.Upgrades.Upgrade(f.ctx, req)
@@ -367,7 +367,7 @@ func TestCancelWithdrawsRequestsThatHaveNotBegun(t *testing.T) {
 }
 
 func TestNodeBelongsToNewestUpgrade(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		older := f.upgrade("2.0.0", "")
 		begun := f.beginUpgrade("a", "2.0.0")
 		newer := f.upgrade("3.0.0", "b")
@@ -389,7 +389,7 @@ func TestNodeBelongsToNewestUpgrade(t *testing.T) {
 }
 
 func TestRestorePausesUpgradesAndNeverDowngrades(t *testing.T) {
-	eachDB(t, "a b c", func(f *fixture) {
+	forEachBackend(t, "a b c", func(f *fixture) {
 		t := f.t
 		id, other := f.upgrade("2.0.0", "a b"), f.upgrade("2.0.0", "c")
 		f.report("a", f.beginUpgrade("a", "2.0.0"), api.UpgradeTrial, "")
@@ -430,7 +430,7 @@ func TestRestorePausesUpgradesAndNeverDowngrades(t *testing.T) {
 }
 
 func TestRemovedNodesAndPruning(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		kept := f.upgrade("2.0.0", "a")
 		f.completeUpgrade("a", "2.0.0")
 		id := f.upgrade("2.0.0", "b")
@@ -458,7 +458,7 @@ func TestRemovedNodesAndPruning(t *testing.T) {
 }
 
 func TestRolloutPermissions(t *testing.T) {
-	eachDB(t, "a b", func(f *fixture) {
+	forEachBackend(t, "a b", func(f *fixture) {
 		t := f.t
 		id := f.upgrade("2.0.0", "")
 		change := api.ChangeRolloutRequest{Rollout: id}

@@ -33,7 +33,7 @@ func newFixture(t *testing.T, st *store.Store) *fixture {
 	return f
 }
 
-func eachDB(t *testing.T, fn func(*testing.T, *fixture)) {
+func forEachBackend(t *testing.T, fn func(*testing.T, *fixture)) {
 	t.Parallel()
 	storetest.Each(t, func(t *testing.T, st *store.Store) { fn(t, newFixture(t, st)) })
 }
@@ -102,7 +102,7 @@ func (f *fixture) writeKeys(keys ...string) {
 }
 
 func TestPutGetDelete(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for _, value := range []string{"one", "", "\x00\xff"} {
 			f.must(f.put("a", value))
 			f.wantValue("a", value)
@@ -115,7 +115,7 @@ func TestPutGetDelete(t *testing.T) {
 }
 
 func TestCopiedCiphertextFailsToDecrypt(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.must(errors.Join(f.put("a", "canary"), f.put("b", "two")))
 		f.exec(`UPDATE vault SET sealed = (SELECT sealed FROM vault WHERE id = 'a') WHERE id = 'b'`)
 		_, getErr := f.get("b")
@@ -135,7 +135,7 @@ func TestCopiedCiphertextFailsToDecrypt(t *testing.T) {
 
 // Rekey re-encrypts every value, including those written concurrently.
 func TestRekey(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		for i := range 30 { // more than one batch
 			f.must(f.put(fmt.Sprint(i), fmt.Sprint(i)))
 		}
@@ -172,7 +172,7 @@ func TestPutInOldSnapshotDoesNotUseRetiredKey(t *testing.T) {
 }
 
 func TestStartResumesInterruptedRekey(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		f.must(f.put("a", "one"))
 		wantResumed := func(desc string) {
 			t.Helper()
@@ -202,7 +202,7 @@ func TestStartResumesInterruptedRekey(t *testing.T) {
 }
 
 func TestOpenRejectsUnusableKeyFile(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		wantError := func(want string) {
 			t.Helper()
 			_, err := vault.Open(t.Context(), f.store, f.keyFile)
@@ -226,7 +226,7 @@ func TestOpenRejectsUnusableKeyFile(t *testing.T) {
 }
 
 func TestDataKeySurvivesRekeyAndIsPerFleet(t *testing.T) {
-	eachDB(t, func(t *testing.T, f *fixture) {
+	forEachBackend(t, func(t *testing.T, f *fixture) {
 		plaintext := []byte("canary")
 		var ciphertext []byte
 		var fingerprint string
