@@ -148,6 +148,8 @@ func chooseStrategy(source fs.FS, settings api.BuildSettings) (_ api.BuildStrate
 	}
 	if reason, ok := staticsite.Detect(source); ok {
 		return api.StrategyStatic, reason
+	} else if reason != "" {
+		return api.StrategyBuildpacks, "found no Dockerfile, and the source is not a static site (" + reason + ")"
 	}
 	return api.StrategyBuildpacks, "found neither a Dockerfile nor a static site"
 }
@@ -161,6 +163,10 @@ func fallbackHint(source fs.FS) string {
 	}
 	if files, _ := fs.Glob(source, "*compose.y*ml"); len(files) > 0 {
 		return prefix + "to deploy " + files[0] + ", use -f or --git instead of --build"
+	}
+	if reason, _ := staticsite.Detect(source); reason != "" {
+		return "; buildpacks were used because no static site was detected (" + reason + "): " +
+			"to build one, set --strategy static"
 	}
 	return ""
 }

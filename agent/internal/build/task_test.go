@@ -34,6 +34,7 @@ func TestChooseStrategy(t *testing.T) {
 func TestFallbackHint(t *testing.T) {
 	for file, want := range map[string]string{
 		"Containerfile": "--dockerfile", "compose.yaml": "--git", "docker-compose.yml": "--git", "go.mod": "",
+		"package.json": "invalid package.json",
 	} {
 		if got := fallbackHint(fstest.MapFS{file: {}}); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("fallbackHint(%s) = %q, want %q", file, got, want)

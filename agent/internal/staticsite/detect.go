@@ -148,29 +148,58 @@ func (p project) framework() framework {
 
 func (f framework) buildsServer(p project) bool { return f.isStatic != nil && !f.isStatic(p) }
 
-func (p project) isServer() bool {
-	isDependency := func(name string) bool { return p.Dependencies[name] != "" }
-	return p.has(serverFiles...) || slices.ContainsFunc(serverPackages, isDependency) ||
-		serverCommand.MatchString(p.Scripts["start"]) || p.framework().buildsServer(p)
+// serverReason returns why the project appears to need a server process, or "" if it
+// does not.
+func (p project) serverReason() string {
+	if name := p.find(serverFiles...); name != "" {
+		return "found " + name
+	}
+	for _, name := range serverPackages {
+		if p.Dependencies[name] != "" {
+			return "package.json depends on " + name
+		}
+	}
+	if serverCommand.MatchString(p.Scripts["start"]) {
+		return "the start script in package.json runs Node.js"
+	}
+	if f := p.framework(); f.buildsServer(p) {
+		return f.name + " builds a server by default"
+	}
+	return ""
 }
 
-// Detect reports whether src is a static site and, if so, the reason for that
-// conclusion. An application with a server of its own is not a static site.
+// siteReason returns why the project appears to contain a site, or "" if it does not.
+func (p project) siteReason() string {
+	f := p.framework()
+	if p.Scripts["build"] == "" {
+		if page := p.find("index.html", "public/index.html"); page != "" && f.name == "" {
+			return "found " + page
+		}
+		return ""
+	}
+	if f.name != "" {
+		return "package.json uses " + f.name
+	}
+	if page := p.find("index.html", "public/index.html", "src/index.html"); page != "" {
+		return "found " + page + " and a build script in package.json"
+	}
+	return ""
+}
+
+// Detect reports whether src is a static site, and the reason for that conclusion. An
+// application with a server of its own is not a static site. The reason is empty if
+// nothing in src suggests a site.
 func Detect(src fs.FS) (reason string, ok bool) {
 	p, err := loadProject(src)
-	if p.isServer() {
-		return "", false
+	site := p.siteReason()
+	if err != nil {
+		if !p.has("index.html") {
+			return err.Error(), false
+		}
+		site = "found index.html" // the build reports the error
 	}
-	if err != nil { // the build reports the error
-		return "found index.html", p.has("index.html")
+	if server := p.serverReason(); site != "" && server != "" {
+		return server, false
 	}
-	if p.Scripts["build"] == "" {
-		page := p.find("index.html", "public/index.html")
-		return "found " + page, page != "" && p.framework().name == ""
-	}
-	if f := p.framework(); f.name != "" {
-		return "package.json uses " + f.name, true
-	}
-	page := p.find("index.html", "public/index.html", "src/index.html")
-	return "found " + page + " and a build script in package.json", page != ""
+	return site, site != ""
 }

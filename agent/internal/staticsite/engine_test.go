@@ -29,6 +29,7 @@ func TestBuildAndServe(t *testing.T) {
 			e.ImportNginx(api.DefaultServerImage)
 			t.Run("single-page application", func(t *testing.T) { testSinglePageApp(site{t, e}) })
 			t.Run("plain HTML", func(t *testing.T) { testPlainHTML(site{t, e}) })
+			t.Run("uploaded output", func(t *testing.T) { testUploadedOutput(site{t, e}) })
 			t.Run("failures", func(t *testing.T) { testFailures(site{t, e}) })
 		})
 	}
@@ -40,6 +41,7 @@ fs.mkdirSync("dist/assets", {recursive: true});
 fs.writeFileSync("dist/index.html", "<script></script>app");
 fs.writeFileSync("dist/assets/index-Ab3dE9_x.js", "code;".repeat(1000));
 fs.writeFileSync("dist/assets/app-settings.js", "settings");
+fs.writeFileSync("dist/assets/Inter-SemiBold.woff2", "font");
 fs.writeFileSync("dist/.env", "private");
 fs.writeFileSync("dist/env.txt",
 	[env.VITE_URL, env.MODE, env.EXTRA, fs.readFileSync("/run/secrets/token").length].join("|"));
@@ -63,6 +65,7 @@ func testSinglePageApp(s site) {
 	s.expect("/assets/", 200, "app")
 	s.expect("/assets/index-Ab3dE9_x.js", 200, "code;", "Cache-Control: public, max-age=31536000, immutable")
 	s.expect("/assets/app-settings.js", 200, "settings", "Cache-Control: no-cache")
+	s.expect("/assets/Inter-SemiBold.woff2", 200, "font", "Cache-Control: no-cache")
 	s.expect("/assets/index-Zz3dE9_x.js", 404, "", "Cache-Control: ")
 	s.expect("/package.json", 404, "")
 	s.expect("/.env", 404, "")
@@ -117,6 +120,24 @@ func testPlainHTML(s site) {
 	}
 	if !slices.Equal(got, want) {
 		s.t.Errorf("served files = %q, want %q", got, want)
+	}
+}
+
+// testUploadedOutput builds a source that contains the output of an earlier build.
+func testUploadedOutput(s site) {
+	const writeElsewhere = "mkdir www && echo new > www/index.html"
+	const staleError = "the build created www/index.html and did not change dist/index.html"
+	for _, test := range []struct{ command, outputDir, want string }{
+		{writeElsewhere, "", staleError},
+		{writeElsewhere, "dist", "Serving dist"},
+		{writeElsewhere + " && echo new > dist/index.html", "", "Serving dist"},
+		{"mkdir dist/docs && echo new > dist/docs/index.html", "", "Serving dist"},
+	} {
+		in := input(api.StaticSettings{BuildCmd: test.command, OutputDir: test.outputDir})
+		log, err := s.build(in, files{"dist/index.html": "old", "src/index.html": "template"})
+		if (err != nil) != (test.want == staleError) || !strings.Contains(log, test.want) {
+			s.t.Errorf("build with %+v = %v:\n%s", test, err, log)
+		}
 	}
 }
 

@@ -8,7 +8,8 @@
 # (true or false) is whether an install or build command has run.
 #
 # If OUTPUT_DIR is empty, it is the first of the patterns in CANDIDATES that
-# matches a directory with an index.html.
+# matches a directory with an index.html. If BUILT is true, /source holds the files
+# as they were before the build.
 set -eu
 umask 022
 spa=$1 built=$2 dir=$3 candidates=$4
@@ -24,6 +25,18 @@ fail() {
 	exit 1
 }
 
+# check_not_stale fails if the build left the index.html in $dir unchanged and
+# created one in another directory, which is then likely to be the real output.
+check_not_stale() {
+	cmp -s "$dir/index.html" "/source/$dir/index.html" || return 0
+	created=$(find . -mindepth 1 -maxdepth 5 \( -name node_modules -o -name '.*' -o -path "./$dir" \) -prune \
+		-o -name index.html -print | sort | while read -r page; do
+		[ -e "/source/$page" ] || echo "${page#./}"
+	done | head -n 1)
+	[ -z "$created" ] ||
+		fail "the build created $created and did not change $dir/index.html: set output_dir to the directory to serve"
+}
+
 cd /app
 set -f
 for pattern in $candidates; do
@@ -34,6 +47,7 @@ for pattern in $candidates; do
 		[ -z "$dir" ] || fail "both $dir and $match contain a site: set output_dir to one of them"
 		dir=$match
 	done
+	[ -z "$dir" ] || [ "$built" = false ] || check_not_stale
 done
 set +f
 [ -n "$dir" ] || fail "found no index.html in any of: $candidates; set output_dir to the directory to serve"

@@ -73,7 +73,7 @@ func Generate(src fs.FS, in api.BuildInput) (Recipe, error) {
 	built := g.buildCmd != "" || g.settings.InstallCmd != ""
 	if built {
 		g.writeBuildStage()
-		siteMount += ",from=build,source=/app"
+		siteMount += ",from=build,source=/app --mount=type=bind,target=/source"
 	} else {
 		g.notef("The site has no build script; its files are served as they are")
 	}

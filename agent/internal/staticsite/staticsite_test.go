@@ -67,6 +67,22 @@ func TestDetect(t *testing.T) {
 	}
 }
 
+func TestDetectExplainsRejection(t *testing.T) {
+	for want, src := range map[string]files{
+		"package.json depends on express":               nodeProject("vite express", nil),
+		"found composer.json":                           nodeProject("vite", files{"composer.json": ""}),
+		"Nuxt builds a server by default":               nodeProject("nuxt", nil),
+		"the start script in package.json runs Node.js": {"index.html": "", "package.json": `{"scripts": {"start": "node a"}}`},
+		"invalid package.json":                          {"package.json": "{"},
+		"":                                              {"go.mod": ""},
+	} {
+		reason, ok := Detect(src.fs())
+		if reason, _, _ = strings.Cut(reason, ":"); ok || reason != want {
+			t.Errorf("Detect(%v) = %q, %t, want %q, false", src, reason, ok, want)
+		}
+	}
+}
+
 func TestPackageManager(t *testing.T) {
 	pin := func(version string) string { return `{"packageManager": "` + version + `"}` }
 	for _, test := range []struct {
