@@ -147,15 +147,17 @@ type PutGitCredentialRequest struct {
 	// Repository URL or a prefix of whole path elements, such as
 	// https://github.com/example. At most 1024 bytes.
 	URL string `json:"url"`
-	// Default: git.
+	// Default: the user in the URL, the existing credential's username, or git.
 	Username string `json:"username,omitempty" limit:"..255"`
 	// Password or access token of at most 16 KiB.
 	Password string `json:"password,omitempty"`
 	// Unencrypted private key of at most 16 KiB in PEM format. Default for an SSH URL:
-	// the server generates a key pair, whose public key can be added as a deploy key.
+	// the existing credential's key. For a new credential, the server generates a key
+	// pair, whose public key can be added as a deploy key.
 	SSHKey string `json:"ssh_key,omitempty"`
 	// Trusted host keys in known_hosts format, at most 16 KiB. Default for an SSH
-	// URL: the keys that the host presents now.
+	// URL: the existing credential's host keys or, for a new credential, the keys
+	// that the host presents.
 	KnownHosts string `json:"known_hosts,omitempty"`
 	// Names of the apps that may use the credential. An empty list allows all apps.
 	// Default: the existing credential's list, or all apps for a new credential.

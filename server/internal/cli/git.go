@@ -37,6 +37,9 @@ never receive credentials. Use a read-only token or deploy key.`,
 				Description: `For an HTTPS URL, prompt for a password or access token. For an SSH URL, generate a
 key pair and print the public key, which you add to the repository as a deploy key.
 
+Logging in again keeps the username, SSH key, host keys and list of apps, unless you
+specify new ones.
+
   beckon git login https://github.com/example
   beckon git login git@github.com:example/shop.git`,
 				ArgsUsage: "URL",
@@ -46,7 +49,7 @@ key pair and print the public key, which you add to the repository as a deploy k
 					&urfave.StringFlag{Name: "ssh-key", Usage: "Use the unencrypted private key in `FILE`"},
 					&urfave.StringFlag{
 						Name: "known-hosts", Usage: "Trust the SSH host keys in `FILE`",
-						DefaultText: "the keys that the host presents now",
+						DefaultText: "the keys that the host presents at the first login",
 					},
 					cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 						Name: "app", Usage: "Let only `APP` use the credential; \"\" allows all apps",

@@ -30,7 +30,7 @@ var gitActions = map[string]anyAction{
 		},
 		form.Field{
 			Name: "known_hosts", Label: "Host keys", Type: "textarea",
-			Help: "In known_hosts format. Default: the keys that the host presents now.",
+			Help: "In known_hosts format. Default: the keys that the host presents when you first add the URL.",
 		}),
 	"git/logout": action[api.DeleteGitCredentialRequest, api.GitCredential]{
 		endpoint: api.DeleteGitCredential, destructive: true,

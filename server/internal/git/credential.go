@@ -56,8 +56,8 @@ func scanAPICredential(row store.Scanner) (api.GitCredential, error) {
 	return c.GitCredential, err
 }
 
-// PutCredential handles [api.PutGitCredential]. For an SSH URL without known_hosts,
-// it contacts the host and returns [api.Invalid] if that fails.
+// PutCredential handles [api.PutGitCredential]. For a new SSH credential without
+// known_hosts, it contacts the host and returns [api.Invalid] if that fails.
 func (s *Service) PutCredential(
 	ctx context.Context, req api.PutGitCredentialRequest,
 ) (res api.GitCredential, err error) {
@@ -67,7 +67,7 @@ func (s *Service) PutCredential(
 	}
 	var hostKeys string
 	if l.scheme == "ssh" {
-		if hostKeys, err = trustedHostKeys(ctx, l, req.KnownHosts); err != nil {
+		if hostKeys, err = s.trustedHostKeys(ctx, l, req.KnownHosts); err != nil {
 			return res, err
 		}
 	}
@@ -84,21 +84,24 @@ func (s *Service) PutCredential(
 		}
 		res, err = scanAPICredential(tx.QueryRow(`
 			INSERT INTO git_credentials (`+credentialColumns+`) VALUES ($1, $2, $3, $4, $5, $6)
-			ON CONFLICT (url) DO UPDATE SET username = $2, public_key = $3, host_keys = $4, updated_at = $6,
-				apps = CASE WHEN $7 THEN git_credentials.apps ELSE excluded.apps END
+			ON CONFLICT (url) DO UPDATE SET public_key = $3, updated_at = $6,
+				apps = CASE WHEN $7 THEN git_credentials.apps ELSE excluded.apps END,
+				username = CASE WHEN $8 THEN git_credentials.username ELSE excluded.username END,
+				host_keys = CASE WHEN $9 THEN git_credentials.host_keys ELSE excluded.host_keys END
 			RETURNING `+credentialColumns,
 			l.key(), cmp.Or(req.Username, l.user, "git"), publicKey, hostKeys, string(apps), tx.Now.UnixMilli(),
-			req.Apps == nil))
+			req.Apps == nil, req.Username == "" && l.user == "", req.KnownHosts == ""))
 		if err != nil {
 			return fmt.Errorf("store git credential: %w", err)
 		}
 		if err := s.vault.Put(tx, secretID(res.URL), []byte(secret)); err != nil {
 			return err
 		}
-		return event.Record(tx, api.Event{
-			Kind: "git_credential_stored", Subject: res.URL,
-			Message: "for " + cmp.Or(strings.Join(res.Apps, ", "), "all apps"),
-		})
+		message := "for " + cmp.Or(strings.Join(res.Apps, ", "), "all apps")
+		if len(res.HostKeyFingerprints) > 0 {
+			message += "; trusted host keys: " + strings.Join(res.HostKeyFingerprints, ", ")
+		}
+		return event.Record(tx, api.Event{Kind: "git_credential_stored", Subject: res.URL, Message: message})
 	})
 	return res, err
 }

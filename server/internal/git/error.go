@@ -1,6 +1,7 @@
 package git
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -45,10 +46,12 @@ func describeRefusal(err error, l location, c credential) string {
 	case errors.Is(err, errNoSSHKey):
 		return "SSH requires a key; " + c.remedy(l)
 	case errors.Is(err, errUnknownHostKey), negotiation != nil && negotiation.What == "host key":
-		return fmt.Sprintf("the host key does not match the recorded keys; if the host has changed its key, "+
-			"run `beckon git login %s` again", c.URL)
-	case status == http.StatusUnauthorized, status == http.StatusForbidden,
-		strings.Contains(err.Error(), "ssh: unable to authenticate"):
+		return fmt.Sprintf("the host key does not match the recorded keys, so the connection may be intercepted; "+
+			"if the host has changed its key, verify the new key and run `beckon git login %s --known-hosts FILE`", c.URL)
+	case strings.Contains(err.Error(), "ssh: unable to authenticate"):
+		return fmt.Sprintf("authentication failed as user %s; add the public key that `beckon git list` shows for %s "+
+			"to the repository as a deploy key", cmp.Or(l.user, c.Username), c.URL)
+	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		if c.secret == "" {
 			return "authentication is required, or the repository does not exist; " + c.remedy(l)
 		}
@@ -82,6 +85,10 @@ func describeFailure(err error, l location) string {
 	case errors.As(err, new(*net.DNSError)):
 		return "the server cannot resolve the host name; check the URL"
 	case opErr != nil, netErr != nil && netErr.Timeout():
+		if l.scheme == "ssh" {
+			return fmt.Sprintf("%s is unreachable from the server; check the URL and firewall "+
+				"(SSH never uses a proxy, and a port requires the form ssh://USER@HOST:PORT/PATH)", l.address())
+		}
 		return fmt.Sprintf("%s is unreachable from the server; check the URL, firewall and proxy settings", l.address())
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
 		return "the connection closed early; try again"

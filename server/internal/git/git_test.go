@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -344,7 +345,7 @@ func TestSSH(t *testing.T) {
 	url := host.URL + "/team/shop.git"
 	f.wantFetchError(url, "", "SSH requires a key")
 	first := f.putCredential(api.PutGitCredentialRequest{URL: host.URL})
-	f.wantFetchError(url, "", "authentication failed")
+	f.wantFetchError(url, "", "authentication failed as user git; add the public key")
 	host.Authorize(first.PublicKey)
 	f.wantFiles(f.fetch(url, ""), files{"v": "new"})
 	f.wantFiles(f.fetch(url, old), files{"v": "old"})
@@ -364,9 +365,31 @@ func TestSSH(t *testing.T) {
 		"has no key for":                {URL: host.URL, KnownHosts: other},
 		"not the .pub file":             {URL: host.URL, SSHKey: first.PublicKey},
 		"cannot read the SSH host keys": {URL: "ssh://127.0.0.1:1"},
+		"SSH never uses a proxy":        {URL: "ssh://127.0.0.1:1"},
 	} {
 		if _, err := f.Git.PutCredential(t.Context(), req); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("PutCredential() = %v, want %q", err, want)
 		}
+	}
+}
+
+func TestRepeatedLoginKeepsHostKeysAndUsername(t *testing.T) {
+	f := newFixture(t)
+	host, previousHost := f.host.StartSSH(), f.host.StartSSH()
+	url := strings.Replace(host.URL, "git@", "", 1)
+	name := "[127.0.0.1]:" + url[strings.LastIndex(url, ":")+1:]
+	first := f.putCredential(api.PutGitCredentialRequest{
+		URL: url, Username: "deploy", KnownHosts: name + " " + previousHost.HostKey,
+	})
+
+	second := f.putCredential(api.PutGitCredentialRequest{URL: url, Apps: []string{"shop"}})
+	if second.Username != "deploy" || !slices.Equal(second.HostKeyFingerprints, first.HostKeyFingerprints) {
+		t.Errorf("credential after the second login = %+v, want the username and host keys of %+v", second, first)
+	}
+	f.wantFetchError(url+"/team/shop.git", "", "the host key does not match the recorded keys")
+
+	third := f.putCredential(api.PutGitCredentialRequest{URL: host.URL, KnownHosts: name + " " + host.HostKey})
+	if third.Username != "git" || slices.Equal(third.HostKeyFingerprints, first.HostKeyFingerprints) {
+		t.Errorf("credential after the third login = %+v, want the user git and new host keys", third)
 	}
 }

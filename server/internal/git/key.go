@@ -3,6 +3,7 @@ package git
 import (
 	"context"
 	"crypto/ed25519"
+	"database/sql"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -58,21 +59,39 @@ func (s *Service) storedOrNewKey(tx *store.Tx, l location) ([]byte, error) {
 	return pem.EncodeToMemory(block), nil
 }
 
-// trustedHostKeys returns the keys of a host in authorized_keys format: the keys
-// that knownHosts lists for the host or, if knownHosts is empty, the keys that the
-// host presents.
-func trustedHostKeys(ctx context.Context, l location, knownHosts string) (lines string, err error) {
-	var keys []ssh.PublicKey
+// trustedHostKeys returns the host keys to store with the credential for l, in
+// authorized_keys format. They come from knownHosts or, if that is empty, from the
+// existing credential. Only a new credential trusts the keys that the host presents.
+func (s *Service) trustedHostKeys(ctx context.Context, l location, knownHosts string) (string, error) {
 	if knownHosts != "" {
-		keys, err = lookUpHostKeys(l, knownHosts)
-	} else if keys, err = scanHostKeys(ctx, l); err != nil {
-		err = api.Errorf(api.Invalid, "cannot read the SSH host keys of %s: %s", l.authority(), describeFailure(err, l))
+		keys, err := lookUpHostKeys(l, knownHosts)
+		return formatKeys(keys), err
 	}
+	var stored string
+	err := s.store.View(ctx, func(tx *store.Tx) error {
+		return tx.QueryRow(`SELECT host_keys FROM git_credentials WHERE url = $1`, l.key()).Scan(&stored)
+	})
+	if err == nil {
+		return stored, nil
+	}
+	if !errors.Is(err, sql.ErrNoRows) {
+		return "", fmt.Errorf("find git credential: %w", err)
+	}
+	keys, err := scanHostKeys(ctx, l)
+	if err != nil {
+		return "", api.Errorf(api.Invalid,
+			"cannot read the SSH host keys of %s: %s", l.authority(), describeFailure(err, l))
+	}
+	return formatKeys(keys), nil
+}
+
+// formatKeys returns keys in authorized_keys format.
+func formatKeys(keys []ssh.PublicKey) string {
 	var text strings.Builder
 	for _, key := range keys {
 		text.Write(ssh.MarshalAuthorizedKey(key))
 	}
-	return text.String(), err
+	return text.String()
 }
 
 // lookUpHostKeys returns the keys listed for l's host in knownHosts, which is the
