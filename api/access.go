@@ -12,8 +12,9 @@ import (
 )
 
 // GetAccess returns the SSH keys authorized on the calling node. The response
-// is an envelope containing an [AccessDocument]. Each response is signed with a
-// higher seq, so the agent can detect replays. See PROTOCOL.md, "SSH access".
+// is an envelope containing an [AccessDocument]. Each response has a higher
+// sequence number (seq) than the previous one, so the agent can detect replays.
+// See PROTOCOL.md, "SSH access".
 var GetAccess = Endpoint[DocumentRequest, Envelope]{Method: http.MethodGet, Path: "/agent/v1/access"}
 
 // AccessDocument is the complete list of SSH keys authorized on a node. It
@@ -137,8 +138,8 @@ type AccessLogRequest struct {
 type AccessLogResponse struct{}
 
 // AccessLogEntry records that sshd looked up a key and the agent authorized it. The
-// lookup precedes proof of the private key, so only the sshd log shows whether
-// the login succeeded.
+// lookup happens before the client proves that it has the private key, so only the
+// sshd log shows whether the login succeeded.
 type AccessLogEntry struct {
 	// Deduplication ID, unique per node, such as `<session>.<counter>`.
 	ID      string `json:"id" limit:"1..255"`

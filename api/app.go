@@ -58,7 +58,7 @@ const (
 )
 
 // Placement selects the nodes that run an app. At most one of node and labels
-// may be set. Once a rollout has completed, the server keeps enforcing it.
+// may be set. The server keeps enforcing the placement after a rollout has completed.
 type Placement struct {
 	// Node ID or name.
 	Node string `json:"node,omitempty"`
@@ -132,7 +132,7 @@ type AppRequest struct {
 
 // PutApp creates or replaces an app without deploying it. It returns 201 if the
 // app was created. It fails with not_found if the node or file does not exist,
-// and with secret_missing if a secret set does not.
+// and with secret_missing if a secret set does not exist.
 var PutApp = Endpoint[PutAppRequest, PutAppResponse]{
 	Method: http.MethodPut, Path: "/api/v1/apps/{app}", Scope: ScopeDeploy,
 	AltStatuses:           []int{http.StatusCreated},
@@ -409,6 +409,8 @@ func putStatus(created bool) int {
 	return http.StatusOK
 }
 
+// waitStatus returns the HTTP status for a request that starts asynchronous work
+// and may have waited for it with "Prefer: wait".
 func waitStatus(waited, done bool) int {
 	switch {
 	case !waited:

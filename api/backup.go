@@ -13,7 +13,7 @@ type Subject struct {
 	Database string `json:"database,omitempty"`
 	// Name of the app that owns the volume.
 	App string `json:"app,omitempty"`
-	// Volume key.
+	// Key that identifies the volume within the app. See [VolumeStatus].
 	Volume string `json:"volume,omitempty"`
 	NodeID string `json:"node_id,omitempty"`
 	// Node name.
@@ -190,8 +190,8 @@ type BackupVolumeRequest struct {
 	Live bool `json:"live,omitempty"`
 }
 
-// RestoreVolume takes a safety backup and atomically replaces the contents of a
-// volume with a backup. It creates the volume if necessary.
+// RestoreVolume atomically replaces the contents of a volume with a backup, after
+// taking a safety backup of the current contents. It creates the volume if necessary.
 var RestoreVolume = Endpoint[RestoreVolumeRequest, OperationResponse]{
 	Method: http.MethodPost, Path: "/api/v1/volumes/restore", Scope: ScopeAdmin,
 	AltStatuses: []int{http.StatusAccepted}, Errors: append([]Code{WrongNodeKind}, operationErrors...),

@@ -2,8 +2,9 @@ package api
 
 import "time"
 
-// backupLane is separate from [DatabaseLane] so that a slow upload does not delay
-// other commands.
+// backupLane returns the name of the agent's queue for the backup.* and volume.verify
+// commands. It is separate from [DatabaseLane] so that a slow upload does not delay
+// database commands.
 func backupLane[P any](P) string { return "backups" }
 
 func requireBackups[P any](P) Requirements {

@@ -54,8 +54,8 @@ type PutBackupScheduleRequest struct {
 	VolumeID string `json:"volume_id,omitempty"`
 	// Back up the server itself.
 	Server bool `json:"server,omitempty"`
-	// Encrypts backups of the server. It is required for a new schedule and is
-	// never returned.
+	// Passphrase that encrypts backups of the server. It is required for a new
+	// schedule that backs up the server, and is never returned.
 	Passphrase string `json:"passphrase,omitempty"`
 	BackupPolicy
 }

@@ -29,7 +29,8 @@ type BuildPayload struct {
 	Service string `json:"service"`
 	// Platform to build for, such as linux/amd64.
 	Platform string `json:"platform"`
-	// Source directory. Its key is in [CommandSecrets.FileKeys].
+	// Encrypted archive of the source directory. Its decryption key is in
+	// [CommandSecrets.FileKeys].
 	Context Archive `json:"context"`
 	// SHA-256 of the build field of [CommandSecrets], in lowercase hex.
 	InputSHA256 string `json:"input_sha256"`
@@ -54,8 +55,9 @@ type BuildInput struct {
 	Secrets map[string][]byte `json:"secrets,omitempty"`
 	// Port on which a static site or buildpacks app must listen.
 	Port int `json:"port" limit:"1..65535"`
-	// The app has host access. Such a build must not share a cache with the app's
-	// other builds, which tokens without the admin scope can start.
+	// Whether the app has host access, such as a privileged container. If so, the
+	// build must not share a cache with the app's other builds, because a token
+	// without the admin scope can start those builds and poison their cache.
 	HostAccess bool `json:"host_access,omitempty"`
 }
 
@@ -84,8 +86,8 @@ func (p BuildPayload) Validate() (err error) {
 	return err
 }
 
-// OpenInput returns the input of the command from secrets. It must match the
-// payload's digest, contain no unknown fields and be valid. Errors have the code
+// OpenInput decodes the build's input from secrets.Build. The input must match
+// p.InputSHA256, contain no unknown fields and be valid. Errors have the code
 // [Invalid].
 func (p BuildPayload) OpenInput(secrets CommandSecrets) (in BuildInput, err error) {
 	if sum := sha256.Sum256(secrets.Build); hex.EncodeToString(sum[:]) != p.InputSHA256 {

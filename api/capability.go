@@ -17,6 +17,7 @@ const (
 	CapabilitySelfStats = "self-stats"
 	// CapabilityTransportStatus means that the agent reports which of the
 	// [Transports] for receiving notifications works on its network path.
+	// In the wire value, "link" means the agent's connection to the server.
 	CapabilityTransportStatus = "link-capabilities"
 	// CapabilityAppServices means that the agent supports apps that consist of
 	// services: it obtains an [AppSpec] from the [AckResponse], fails on any

@@ -203,7 +203,7 @@ var StopDatabase = Endpoint[DatabaseActionRequest, OperationResponse]{
 
 // DeleteDatabase takes a final backup and deletes a database. Its backups are
 // deleted 7 days later. The request fails while an app links to the database,
-// unless the database is in the state lost.
+// unless the database's state is `lost` (its node is no longer in the fleet).
 var DeleteDatabase = Endpoint[DeleteDatabaseRequest, OperationResponse]{
 	Method: http.MethodDelete, Path: "/api/v1/databases/{database}", Scope: ScopeAdmin,
 	AltStatuses: []int{http.StatusAccepted}, Errors: operationErrors,
@@ -272,8 +272,9 @@ var BackupDatabase = Endpoint[DatabaseActionRequest, OperationResponse]{
 	AltStatuses: []int{http.StatusAccepted}, Errors: operationErrors,
 }
 
-// RestoreDatabase takes a safety backup and atomically replaces the contents of a
-// running database with a backup, which may be of another database.
+// RestoreDatabase atomically replaces the contents of a running database with a
+// backup, which may be of another database. It first takes a safety backup of the
+// current contents.
 var RestoreDatabase = Endpoint[RestoreDatabaseRequest, OperationResponse]{
 	Method: http.MethodPost, Path: "/api/v1/databases/{database}/restore", Scope: ScopeAdmin,
 	AltStatuses: []int{http.StatusAccepted}, Errors: operationErrors,

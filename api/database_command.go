@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Features that a node reports in [Health] while its isolation self-check passes.
+// Features that a node reports in [Health] while its network isolation check passes.
 const (
 	// FeatureNetworkIsolation means that one app network cannot reach another.
 	FeatureNetworkIsolation = "network-isolation"
@@ -23,7 +23,7 @@ const (
 // DatabaseLane is the queue in which an agent runs all db.* commands.
 const DatabaseLane = "databases"
 
-// dataTimeout limits commands whose duration depends on the amount of data.
+// dataTimeout is the timeout of commands whose duration depends on the amount of data.
 const dataTimeout = 24 * time.Hour
 
 func databaseLane[P any](P) string { return DatabaseLane }
@@ -134,7 +134,8 @@ var DBRemove = Kind[DBRemovePayload, BackupResult]{
 // DBRemovePayload is the payload of a db.remove command.
 type DBRemovePayload struct {
 	DatabaseID string `json:"database_id"`
-	// Backup to take first. If it fails, nothing is deleted.
+	// ID for a final backup, which is taken first. If that backup fails, nothing is
+	// deleted.
 	FinalBackupID string `json:"final_backup_id,omitempty"`
 }
 
@@ -198,7 +199,8 @@ var DBVerify = Kind[DBRestorePayload, EmptyResult]{
 type DBRestorePayload struct {
 	DatabaseID string       `json:"database_id"`
 	Source     BackupSource `json:"source"`
-	// Backup to take of the current data. If it fails, nothing is replaced.
+	// ID for a backup of the current data, which is taken first. If that backup
+	// fails, nothing is replaced.
 	SafetyBackupID string `json:"safety_backup_id,omitempty"`
 }
 
@@ -229,7 +231,8 @@ type DBImportPayload struct {
 	Upload *Download `json:"upload,omitempty"`
 	// What to do with existing data. Default: the mode `empty`.
 	Mode ImportMode `json:"mode,omitempty"`
-	// Backup to take of the current data. If it fails, nothing is replaced.
+	// ID for a backup of the current data, which is taken first. If that backup
+	// fails, nothing is replaced.
 	SafetyBackupID string `json:"safety_backup_id,omitempty"`
 }
 

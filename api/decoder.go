@@ -25,8 +25,8 @@ func UnmarshalStrict(data []byte, v any) error {
 //
 // A strict decoder also rejects unknown fields, null as a map value or array
 // element, and NUL characters, which PostgreSQL cannot store. Otherwise unknown
-// fields are ignored and NUL becomes U+FFFD, so that a stray byte in a log does
-// not make an agent lose a result.
+// fields are ignored and NUL becomes U+FFFD, so that the server does not reject an
+// agent's command result because of a stray byte in its log output.
 type RequestDecoder struct {
 	strict bool
 	fields *fieldTree
@@ -118,7 +118,8 @@ type fieldTree struct {
 	elem   *fieldTree            // set for slices, arrays and maps
 }
 
-// newFieldTree builds the tree for t. The seen map terminates recursive types.
+// newFieldTree builds the tree for t. The seen map prevents infinite recursion
+// on self-referential types.
 func newFieldTree(t reflect.Type, seen map[reflect.Type]*fieldTree) *fieldTree {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()

@@ -42,7 +42,8 @@ type DeployPayload struct {
 	// Resolved images, by service name. The node resolves the images of the other
 	// services itself. If an entry has an ID, the node must use exactly that image.
 	Images map[string]NodeImage `json:"images,omitempty"`
-	// Forbids falling back to a cached image for the services in images.
+	// Forbids falling back to a cached image when a pull fails, for the services
+	// listed in `images`.
 	ExactImages bool `json:"exact_images,omitempty"`
 	// Leaves services that an operator has stopped in that state.
 	KeepStopped bool `json:"keep_stopped,omitempty"`
@@ -81,7 +82,8 @@ type CommandSecrets struct {
 
 // RevisionContent is the complete spec of a revision.
 type RevisionContent struct {
-	// Random text that prevents guessing values from the digest.
+	// Random salt, so that the secret values in the spec cannot be guessed from
+	// `revision_sha256`.
 	Salt string  `json:"salt"`
 	Spec AppSpec `json:"spec"`
 }
@@ -137,6 +139,8 @@ func (p DeployPayload) requirements() Requirements {
 	return r
 }
 
+// waitsFor makes the deploy of an app that links to a managed database wait for
+// earlier database commands. See [Kind.WaitsFor].
 func (p DeployPayload) waitsFor() string {
 	if len(p.Spec.Databases()) > 0 {
 		return DatabaseLane
@@ -227,6 +231,7 @@ func (i NodeImage) Valid() bool {
 // appLane returns the name of the queue that serializes all commands for an app.
 func appLane(app string) string { return "app:" + app }
 
+// validateApp checks the app_id and app fields of a command payload.
 func validateApp(id, name string) error {
 	if !isIdentifier(id, 64) {
 		return Errorf(Invalid, "app_id is required")

@@ -95,7 +95,7 @@ func (e EndpointInfo) Codes() []Code {
 	if e.Ranges && e.Method == http.MethodGet { // RFC 9110 defines ranges only for GET
 		codes = append(codes, RangeUnsatisfiable)
 	}
-	if e.RequestContentType == "application/json" { // JSON bodies are buffered
+	if e.RequestContentType == "application/json" { // JSON bodies are size-limited and may be compressed
 		codes = append(codes, TooLarge, EncodingUnsupported)
 	}
 	if !e.Public { // authentication queries the database

@@ -494,7 +494,7 @@ type Error struct {
 // VersionMismatch holds the details of an [UpgradeRequired] error. Its JSON
 // field names are the same in every protocol version.
 type VersionMismatch struct {
-	// Copy of the detail, under a name that every agent version reads.
+	// Copy of the error's `detail` field, under a name that every agent version reads.
 	Reason        string `json:"error"`
 	AgentVersion  string `json:"agent_version"`
 	AgentProtocol int    `json:"agent_protocol"`

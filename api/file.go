@@ -148,9 +148,9 @@ type HeadFileRequest struct {
 func FileETag(sha256 string) string { return `"sha256:` + sha256 + `"` }
 
 // SymlinkEscapes reports whether the symlink at the relative path name could
-// point outside its archive, which agents refuse. ".." is allowed only at the
-// start of the target: after an element that is itself a symlink, it could
-// resolve outside even though the cleaned path is inside.
+// point outside its archive. Agents reject such symlinks. ".." is allowed only at
+// the start of the target: after an element that is itself a symlink, ".." could
+// resolve to a path outside the archive even though the cleaned path is inside.
 func SymlinkEscapes(name, target string) bool {
 	rest := strings.Split(target, "/")
 	for len(rest) > 0 && (rest[0] == ".." || rest[0] == "." || rest[0] == "") {

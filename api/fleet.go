@@ -52,7 +52,7 @@ type Difference struct {
 	// Version that an upgrade will move the agent to, and the version that it runs.
 	DesiredAgentVersion string `json:"desired_agent_version,omitempty"`
 	ActualAgentVersion  string `json:"actual_agent_version,omitempty"`
-	// The node's mesh settings, address or peers differ.
+	// Whether the node's mesh settings, address or peers differ from the desired state.
 	Mesh bool `json:"mesh,omitempty"`
 	// Which resources will be collected from a Kubernetes cluster once the fleet is
 	// resumed. Every active cluster is listed while the fleet is paused, because a

@@ -122,8 +122,8 @@ type JournalProgress struct {
 	Commands int64 `json:"commands"`
 }
 
-// HeartbeatResponse is the node's current cursors and the next heartbeat
-// interval.
+// HeartbeatResponse holds the node's cursors (the current versions of the resources
+// that it syncs) and the time until the next heartbeat.
 type HeartbeatResponse struct {
 	// Current server time, from which the agent computes its clock offset.
 	ServerTime time.Time `json:"server_time"`
@@ -143,7 +143,7 @@ type HeartbeatResponse struct {
 	// the request included `hello`.
 	ResultsRequested []string `json:"results_requested,omitempty"`
 	// IDs of the deployments that the server expects on the node, including
-	// orphans (instances with no deployment record). Set only if the request
+	// those recorded as an [Orphan]. Set only if the request
 	// included `hello`.
 	ActiveDeployments []string `json:"active_deployments,omitempty"`
 	// Current node name. Set only if the request included `hello`.

@@ -124,8 +124,9 @@ type RoutesDocument struct {
 	// JSON array of the [KeyPair] values that the routes name, encrypted with the
 	// node's public key and bound to the enclosing [Envelope].
 	SealedCertificates []byte `json:"sealed_certificates,omitempty"`
-	// Present if the node is in the mesh. For a gateway, the `routes` field also
-	// includes the routes of the nodes behind the gateway.
+	// Present if the node is in the mesh. For a gateway (an ingress node that forwards
+	// requests to other mesh nodes), the `routes` field also includes the routes of
+	// those nodes.
 	Mesh *MeshRoutes `json:"mesh,omitempty"`
 }
 

@@ -9,13 +9,15 @@ const (
 	MaxInventoryBytes     = 256 << 20 // JSON size of a cluster's resources
 )
 
-// maxCollectorStatuses leaves room for the collectors of newer agents.
+// maxCollectorStatuses limits the collector statuses in a request. It exceeds the
+// number of known collectors because newer agents may have more.
 const maxCollectorStatuses = 32
 
-// BeginSnapshot starts the upload of a cluster's complete inventory and discards
-// any unfinished one. The previous snapshot stays visible until [CommitSnapshot].
-// It fails with scope_changed unless the scope equals the server's, and while the
-// fleet is paused after a restore. See PROTOCOL.md, "Inventory".
+// BeginSnapshot starts the upload of a snapshot (a cluster's complete inventory) and
+// discards any unfinished upload. The previous snapshot stays visible until
+// [CommitSnapshot]. The request fails with scope_changed if the agent's inventory
+// scope differs from the server's, or if the fleet is paused after a server restore.
+// See PROTOCOL.md, "Inventory".
 var BeginSnapshot = Endpoint[BeginSnapshotRequest, BeginSnapshotResponse]{
 	Method: http.MethodPost, Path: "/agent/v1/inventory/snapshots", Status: http.StatusCreated, Callers: ClustersOnly,
 	Errors: []Code{ScopeChanged},
@@ -165,7 +167,7 @@ func validateCollectorStatuses(statuses []CollectorStatus) error {
 	return nil
 }
 
-// InventoryStatusResponse tells the agent whether the server's inventory matches.
+// InventoryStatusResponse tells the agent whether it must send a new snapshot.
 type InventoryStatusResponse struct {
 	// The server does not hold the reported snapshot and deltas, for example after a
 	// restore, or the scope has changed. The agent must send a new snapshot.

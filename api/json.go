@@ -16,8 +16,8 @@ func Unmarshal(data []byte, v any) error {
 	return json.Unmarshal(data, v, jsontext.AllowInvalidUTF8(true))
 }
 
-// decodeLenient decodes the next value as [unmarshalLenient] does, unless in
-// is strict.
+// decodeLenient decodes the next value as [unmarshalLenient] does. If the decoder is
+// strict (see [isStrict]), an undecodable field is an error instead.
 func decodeLenient(in *jsontext.Decoder, v any, required ...string) (dropped []string, err error) {
 	if isStrict(in) {
 		return nil, json.UnmarshalDecode(in, v)
@@ -29,9 +29,9 @@ func decodeLenient(in *jsontext.Decoder, v any, required ...string) (dropped []s
 	return unmarshalLenient(data, v, required...)
 }
 
-// isStrict reports whether in rejects unknown fields. If so, the types that normally
-// skip undecodable fields (see [decodeLenient]) reject them instead, so they need not
-// buffer their input to parse it a second time.
+// isStrict reports whether the decoder rejects unknown fields, as on the fast path
+// of [RequestDecoder]. If so, types that normally skip undecodable fields (see
+// [decodeLenient]) fail instead, and need not buffer their input for a second pass.
 func isStrict(in *jsontext.Decoder) bool {
 	strict, _ := json.GetOption(in.Options(), json.RejectUnknownMembers)
 	return strict

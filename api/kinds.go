@@ -16,9 +16,9 @@ type Kind[P Payload, R any] struct {
 	lane       func(P) string // names the queue; see [Kind.Lane]
 	supersedes bool
 	serverOnly bool                        // operators cannot send it directly
-	waitsFor   func(P) string              // optional
-	preempts   func(P) bool                // optional
-	requires   func(P) Requirements        // optional; can only raise the tier
+	waitsFor   func(P) string              // optional; see [Kind.WaitsFor]
+	preempts   func(P) bool                // optional; see [Kind.Preempts]
+	requires   func(P) Requirements        // optional; may raise, but not lower, the required tier
 	checkJSON  func(json.RawMessage) error // optional; an additional check in Parse
 }
 

@@ -45,7 +45,7 @@ type LogLease struct {
 	After map[string]time.Time `json:"after,omitempty"`
 	// Send only this many of each instance's most recent lines. Default: all.
 	Tail *int `json:"tail,omitempty"`
-	// Seq of the last batch that the server accepted.
+	// Sequence number of the last batch of lines that the server accepted.
 	Seq int64 `json:"seq"`
 	// Time (server clock) at which the agent must stop. Each call to
 	// [ListLogLeases] extends it to one minute after that call.

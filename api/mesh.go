@@ -145,9 +145,9 @@ type PeersDocument struct {
 	// response.
 	Cursor int64 `json:"cursor"`
 	// The server was restored from a backup and an operator has not yet resumed
-	// automatic changes, so the document may be out of date. An agent that has an
-	// earlier document must keep using the earlier one, without the peers in
-	// revoked_nodes.
+	// automatic changes, so the document may be out of date. An agent that already
+	// has a peers document must keep using it instead of this one, but must remove
+	// the peers listed in revoked_nodes.
 	Paused bool `json:"paused,omitempty"`
 	// IDs of the nodes that were revoked or left since the restore. Present only
 	// while paused.
@@ -171,8 +171,8 @@ type MeshPeer struct {
 	Endpoint string `json:"endpoint,omitempty"`
 	// The peer is a gateway, and may connect to this node's proxy port.
 	Gateway bool `json:"gateway,omitempty"`
-	// The peer is a gateway that serves this node's routes. Other gateways may
-	// only forward ACME challenges.
+	// The peer is a gateway that serves this node's routes. A gateway without this
+	// flag may forward only ACME challenges to this node.
 	ServesNode bool `json:"serves_node,omitempty"`
 }
 
@@ -181,15 +181,17 @@ type MeshPeer struct {
 type MeshRoutes struct {
 	Gateway bool `json:"gateway,omitempty"`
 	// Names of the apps with routes on each node that the gateway serves, by node
-	// ID. It omits the gateway itself. A node must not receive the requests of
-	// other apps.
+	// ID. The gateway itself is not listed. It must forward to a node only the
+	// requests for the apps listed for that node.
 	Apps map[string][]string `json:"apps,omitempty"`
-	// IDs of the peer gateways that serve the same nodes. This gateway forwards
-	// ACME challenges to them if it did not order the certificate itself.
+	// IDs of the peer gateways that serve the same nodes. When this gateway receives
+	// an ACME challenge for a certificate that it did not order, it forwards the
+	// challenge to them.
 	ChallengePeers []string `json:"challenge_peers,omitempty"`
 }
 
-// MeshHealth summarizes a node's mesh. It does not affect placement.
+// MeshHealth summarizes the state of the mesh on a node. It does not affect which
+// nodes are selected to run an app.
 type MeshHealth struct {
 	// Number of configured peers.
 	Peers int `json:"peers"`
@@ -211,8 +213,8 @@ const (
 	MeshConfigured MeshReason = "Configured"
 	// The interface or the proxy is being started.
 	MeshStarting MeshReason = "Starting"
-	// The address range overlaps a route of the node, or contains the address of its
-	// server, forward proxy or name server.
+	// The mesh's address range overlaps an IP route of the node, or contains the
+	// address of the node's Beckon server, forward proxy or DNS server.
 	MeshRangeConflict MeshReason = "RangeConflict"
 	// Another program is using the UDP port.
 	MeshPortInUse MeshReason = "PortInUse"
@@ -234,11 +236,12 @@ var PostMeshReport = Endpoint[MeshReport, MeshReportResponse]{
 	Errors: []Code{Conflict},
 }
 
-// MeshReport is the state of the mesh on a node. It has only a cursor and
-// settings once the mesh is disabled and removed.
+// MeshReport is the state of the mesh on a node. Once the mesh is disabled and the
+// agent has torn it down, the report has only a cursor and settings.
 type MeshReport struct {
-	// Cursor of the peers document that the node last tried to apply. The node has
-	// no peers other than those in that document, even if health is not ready.
+	// Cursor (version) of the peers document that the node last tried to apply. The
+	// node has no peers other than those in that document, even if `health.ready` is
+	// false.
 	Cursor int64 `json:"cursor"`
 	// Settings that the node is using. Defaults are not filled in for unset fields.
 	Settings MeshSettings `json:"settings"`
@@ -247,8 +250,8 @@ type MeshReport struct {
 	Address string `json:"address,omitempty"`
 	// WireGuard public key, in base64. The private key never leaves the node.
 	PublicKey string `json:"public_key,omitempty"`
-	// Outcome of applying the document. Heartbeats repeat it. If the mesh is
-	// disabled, this field is present only if the mesh teardown failed.
+	// Outcome of applying the peers document, also sent in heartbeats. If the mesh
+	// is disabled, this field is present only if the mesh teardown failed.
 	Health *MeshHealth `json:"health,omitempty"`
 	// The WireGuard implementation: kernel or userspace.
 	Driver string `json:"driver,omitempty"`

@@ -30,8 +30,9 @@ type Mesh struct {
 	// Number of nodes that have not confirmed their latest settings and peers, and
 	// so may still have a peer that was removed.
 	PendingNodes int `json:"pending_nodes"`
-	// The server was restored from a backup. Changes are stored, but nodes apply
-	// only revocations until an operator resumes the fleet.
+	// The server was restored from a backup. Until an operator resumes automatic
+	// changes with [ResumeFleet], mesh changes are stored but not applied, except that
+	// nodes remove the peers that were revoked or left.
 	Paused bool `json:"paused,omitempty"`
 }
 
@@ -90,7 +91,7 @@ type NodeMesh struct {
 	// field shows whether applying them succeeded.
 	Applied bool `json:"applied"`
 	// The server was restored from a backup. Changed settings are stored, but the
-	// node does not apply them until an operator resumes the fleet.
+	// node does not apply them until an operator calls [ResumeFleet].
 	Paused bool `json:"paused,omitempty"`
 	// Last reported state. Omitted if the node has not reported on these settings or
 	// is offline. If the mesh is disabled, this field is present only if the mesh

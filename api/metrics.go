@@ -25,7 +25,7 @@ type Metrics struct {
 	// Number of routed hosts that received requests but are not listed.
 	TrafficOmitted int `json:"traffic_omitted,omitempty"`
 
-	dropped []string
+	dropped []string // invalid fields that were discarded during decoding
 }
 
 // NodeMetrics is the resource usage of a whole node.
@@ -38,7 +38,7 @@ type NodeMetrics struct {
 	// Bytes used on the file system that holds the state directory.
 	DiskUsed *int64 `json:"disk_used,omitempty"`
 
-	dropped []string
+	dropped []string // invalid fields that were discarded during decoding
 }
 
 // InstanceMetrics is the resource usage of one instance.
@@ -62,7 +62,7 @@ type InstanceMetrics struct {
 	// Time of the most recent start.
 	StartedAt *time.Time `json:"started_at,omitempty"`
 
-	dropped []string
+	dropped []string // invalid fields that were discarded during decoding
 }
 
 // Sample is the latest [Metrics] received from a node.
@@ -122,9 +122,10 @@ func (m *NodeMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	return err
 }
 
-// UnmarshalJSONFrom drops fields that are malformed or out of range. It fails
-// only in strict mode, so that one bad instance does not discard the others.
-// [Metrics] removes entries that are left without a valid deployment ID.
+// UnmarshalJSONFrom drops fields that are malformed or out of range. It returns an
+// error only under [UnmarshalStrict], so that one malformed entry does not cause
+// the whole list of instances to be dropped. [Metrics.UnmarshalJSONFrom] then
+// removes the entries that have no valid deployment ID.
 func (m *InstanceMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain InstanceMetrics
 	dropped, err := decodeLenient(in, (*plain)(m))

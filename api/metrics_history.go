@@ -92,8 +92,8 @@ type MetricsHistory struct {
 	// Seconds per value.
 	StepS  int            `json:"step_s"`
 	Series []MetricSeries `json:"series"`
-	// Number of nodes whose instances are partly or entirely left out because of
-	// the limit on series. Filter by node or service to see them.
+	// Number of nodes whose instances are partly or entirely left out because a
+	// response covers at most 20 instances. Filter by node or service to see them.
 	Omitted int `json:"omitted,omitempty"`
 	// For an app's traffic, the retained revisions that were created in the range,
 	// oldest first.

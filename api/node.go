@@ -170,8 +170,8 @@ type ListNodesRequest struct {
 	Kind NodeKind `query:"kind" json:"-"`
 }
 
-// Validate rejects an invalid filter, for which an empty list would be
-// misleading.
+// Validate returns an [Invalid] error for a malformed filter. Such a filter would
+// otherwise produce an empty list, as if no node matched.
 func (r ListNodesRequest) Validate() error {
 	_, err := ParseLabels(r.Label)
 	return cmp.Or(err,
@@ -192,11 +192,11 @@ type NodeRequest struct {
 	Node string `path:"node" json:"-"`
 }
 
-// ApproveNode activates a node that is awaiting approval. The code is displayed
-// only on the joining machine, so it proves that no one else used the token. An
-// incorrect code fails with approval_code_wrong, and after five the node is
-// locked (approval_locked). A malformed code does not count as an attempt. See
-// PROTOCOL.md, "Approval".
+// ApproveNode activates a node that is awaiting approval. The approval code is
+// displayed only on the joining machine, so it proves that no one else used the
+// join token. An incorrect code fails with approval_code_wrong, and after five
+// incorrect codes the node can no longer be approved (approval_locked). A malformed
+// code does not count as an attempt. See PROTOCOL.md, "Approval".
 var ApproveNode = Endpoint[ApproveNodeRequest, Node]{
 	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/approve", Scope: ScopeOperate,
 	Errors: []Code{NotFound, ApprovalCodeWrong, ApprovalLocked, NotAwaitingApproval, MachineEnrolled},
@@ -221,9 +221,10 @@ func (r ApproveNodeRequest) Validate() error {
 	return nil
 }
 
-// RevokeNode immediately and permanently revokes a node's identity. Its unacked
-// commands are canceled, and its acked commands are marked as lost. See
-// PROTOCOL.md, "Revocation".
+// RevokeNode immediately and permanently revokes a node's identity. Unfinished
+// commands are canceled if the agent has not acknowledged (acked) them, and are
+// otherwise marked as lost, because their outcome is unknown. See PROTOCOL.md,
+// "Revocation".
 var RevokeNode = Endpoint[RevokeNodeRequest, Node]{
 	Method: http.MethodPost, Path: "/api/v1/nodes/{node}/revoke", Scope: ScopeAdmin,
 	Errors: []Code{NotFound},

@@ -19,7 +19,7 @@ type Operation struct {
 	WaitingOn string `json:"waiting_on,omitempty"`
 	// The backup that is created, restored, verified or exported.
 	BackupID string `json:"backup_id,omitempty"`
-	// The backup of the data that a restore or import replaced.
+	// The backup that was taken before a restore or import replaced the data.
 	SafetyBackupID string `json:"safety_backup_id,omitempty"`
 	// The transfer to download once an export has succeeded.
 	TransferID string `json:"transfer_id,omitempty"`
@@ -84,7 +84,7 @@ func (r OperationResponse) Waited() bool { return r.WaitApplied }
 // Location returns the URL path of the operation.
 func (r OperationResponse) Location() string { return "/api/v1/operations/" + r.ID }
 
-// operationErrors are the codes of the endpoints that start an operation.
+// operationErrors are the error codes of the endpoints that start an operation.
 var operationErrors = []Code{NotFound, InvalidState, NodeInactive, TierTooLow, CapabilityMissing, NoEncryptionKey}
 
 // GetOperation returns an operation.

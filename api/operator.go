@@ -37,8 +37,8 @@ const PinnedALPN = "beckon-pinned"
 const MaxOperatorTokenTTL = 10 * 365 * 24 * time.Hour
 
 // CreateOperatorToken creates an API token. The secret is returned only in this
-// response. An idempotent retry replaces the secret under the same ID, or fails
-// with conflict if the token has been used or revoked.
+// response. A retry with the same idempotency key returns a new secret for the same
+// token ID, or fails with conflict if the token has been used or revoked.
 var CreateOperatorToken = Endpoint[CreateOperatorTokenRequest, CreatedOperatorToken]{
 	Method: http.MethodPost, Path: "/api/v1/operator-tokens", Scope: ScopeAdmin, Status: http.StatusCreated,
 	Errors: []Code{NameTaken},

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// UnexpectedDeployment describes a deployment that exists on a node but is not in
-// the server's active_deployments. It includes everything needed to adopt it.
-// See PROTOCOL.md, "Orphans".
+// UnexpectedDeployment describes a deployment that exists on a node but is not
+// listed in active_deployments of the heartbeat response. It includes everything
+// that the server needs to adopt the deployment. See PROTOCOL.md, "Orphans".
 type UnexpectedDeployment struct {
 	DeploymentReport
 	AppID string `json:"app_id"`
@@ -17,7 +17,8 @@ type UnexpectedDeployment struct {
 	Revision int64  `json:"revision" limit:"1..1000000000"`
 	// Image used for each service, by service name.
 	Images map[string]NodeImage `json:"images,omitempty"`
-	// The recovery_data of the deploy command. Omitted if the agent has lost it.
+	// The recovery_data that came with the deploy command: a copy of the revision
+	// that only the server can decrypt. Omitted if the agent has lost it.
 	RecoveryData []byte `json:"recovery_data,omitempty"`
 }
 
@@ -55,8 +56,8 @@ type Orphan struct {
 	// Node name.
 	Node     string `json:"node"`
 	Revision int64  `json:"revision"`
-	// Redacted spec, from the recovery data. If it is omitted, the orphan cannot
-	// be adopted.
+	// Redacted spec, from the encrypted copy of the revision that the node stored
+	// (recovery_data). If the spec is omitted, the orphan cannot be adopted.
 	Spec *AppSpec `json:"spec,omitempty"`
 	// One of running, degraded, stopped or unknown.
 	State DeploymentState `json:"state"`

@@ -144,9 +144,9 @@ type ListNodeAppsRequest struct {
 }
 
 // DeleteNode revokes a node if necessary and removes it from the list of nodes.
-// Unless forced, it fails with node_in_use if an active node has apps. Its
-// record remains available by ID for 30 days, so that the server can notify
-// its agent of the revocation.
+// Unless forced, it fails with node_in_use if the node is active and has apps. The
+// node's record remains available by ID for 30 days, so that the server can notify
+// the agent of the revocation.
 var DeleteNode = Endpoint[DeleteNodeRequest, Node]{
 	Method: http.MethodDelete, Path: "/api/v1/nodes/{node}", Scope: ScopeAdmin,
 	Errors: []Code{NotFound, NodeInUse},

@@ -80,8 +80,8 @@ const (
 	// TombstoneTTL is how long a node's record is retained after it leaves or
 	// is revoked.
 	TombstoneTTL = 30 * 24 * time.Hour
-	// DefaultCommandTTL and MaxCommandTTL govern when an unacked command
-	// expires.
+	// DefaultCommandTTL and MaxCommandTTL govern when a command expires if the agent
+	// has not acknowledged (acked) it.
 	DefaultCommandTTL = 15 * time.Minute
 	MaxCommandTTL     = 30 * 24 * time.Hour
 	// HeartbeatInterval is the default time between heartbeats.
@@ -155,9 +155,9 @@ func ParseAgentSession(s string) (session AgentSession, err error) {
 	return AgentSession{parts[0], starts, parts[2]}, nil
 }
 
-// CanTakeOverFrom reports whether the session may take over commands acked by holder.
-// It must be the same session or a later one on the same journal. See
-// PROTOCOL.md, "Acknowledgement".
+// CanTakeOverFrom reports whether s may take over the commands that holder acked.
+// That is the case if s is holder, or is a later run of the agent with the same
+// journal. See PROTOCOL.md, "Acknowledgement".
 func (s AgentSession) CanTakeOverFrom(holder AgentSession) bool {
 	return s == holder || s.Epoch == holder.Epoch && s.Starts > holder.Starts
 }

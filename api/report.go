@@ -17,10 +17,10 @@ var PostReport = Endpoint[Report, ReportResponse]{
 
 // Report is the state that an agent observed on its node.
 type Report struct {
-	// The server_time from the response to the last heartbeat that included
-	// `hello`. The agent must have received that response before it inspected its
-	// instances. The server ignores the reported state of any app that has a
-	// command result newer than this time.
+	// Lets the server detect stale state: it ignores the reported state of any app
+	// that has a command result newer than this time. The value is the server_time
+	// from the response to the last heartbeat that included `hello`. The agent must
+	// have received that response before it inspected its instances.
 	AsOf *time.Time `json:"as_of,omitempty"`
 	// The state of the deployments listed in active_deployments of the heartbeat
 	// response that as_of refers to.

@@ -192,8 +192,8 @@ type ServicePlan struct {
 	Action ServiceAction `json:"action"`
 	// Image reference, with @DIGEST if the server resolved it.
 	Image string `json:"image,omitempty"`
-	// Each node resolves the tag itself, and replaces the service if the tag now
-	// refers to a different image.
+	// Each node resolves the image tag itself, and replaces the service's instances
+	// if the tag now refers to a different image.
 	ResolvedOnNode bool `json:"resolved_on_node,omitempty"`
 	// The image is built first, and the service is replaced if the image changes.
 	Build bool `json:"build,omitempty"`

@@ -56,8 +56,8 @@ type Rollout struct {
 	State  RolloutState  `json:"state"`
 	// What the rollout is waiting for, or why it stopped.
 	Message string `json:"message,omitempty"`
-	// Whether a server restore paused the rollout, so that it cannot be resumed
-	// before [ResumeFleet].
+	// Whether the rollout is paused because the server was restored from a backup.
+	// It cannot be resumed until an operator calls [ResumeFleet].
 	NeedsFleetResume bool `json:"needs_fleet_resume,omitempty"`
 	// Number of batches started so far.
 	Batches int `json:"batches"`
@@ -193,18 +193,19 @@ var PauseRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 }
 
 // ResumeRollout continues a paused rollout, retrying its failed nodes first. It
-// requires the admin scope for an agent upgrade, and if the app has host access,
-// such as a privileged container. A rollout that a server restore paused
-// cannot be resumed before [ResumeFleet].
+// requires the admin scope for an agent upgrade or for an app that has host access,
+// such as a privileged container. A rollout that was paused because the server was
+// restored from a backup cannot be resumed until an operator calls [ResumeFleet].
 var ResumeRollout = Endpoint[ResumeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/resume", Scope: ScopeDeploy,
 	Errors:                []Code{NotFound, RolloutFinished},
 	AllowAppLimitedTokens: true,
 }
 
-// CancelRollout ends a rollout and cancels its unacked commands, or the upgrade
-// requests that no agent has fetched. Nodes that were already updated keep the
-// revision until the next deploy or rollback.
+// CancelRollout ends a rollout. For an app, it cancels the commands that agents have
+// not yet acknowledged. For an agent upgrade, it cancels the upgrade requests that
+// agents have not yet fetched. Nodes that were already updated keep the revision
+// until the next deploy or rollback.
 var CancelRollout = Endpoint[ChangeRolloutRequest, Rollout]{
 	Method: http.MethodPost, Path: "/api/v1/rollouts/{rollout}/cancel", Scope: ScopeOperate,
 	Errors:                []Code{NotFound, RolloutFinished},

@@ -49,7 +49,8 @@ func (p RolloutPolicy) BatchSize(nodes int) int {
 	return max(n, 1)
 }
 
-// parseMaxParallel returns zero if the value is malformed.
+// parseMaxParallel returns the number in p.MaxParallel and whether it is a
+// percentage. It returns zero if the value is malformed.
 func (p RolloutPolicy) parseMaxParallel() (n int, percent bool) {
 	digits, percent := strings.CutSuffix(p.MaxParallel, "%")
 	value, err := strconv.ParseUint(digits, 10, 31)

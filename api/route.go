@@ -24,7 +24,8 @@ type Route struct {
 	// Remove the path prefix before forwarding or redirecting a request.
 	StripPath bool `json:"strip_path,omitempty"`
 	// Port on which the service accepts plain HTTP. It need not be published.
-	// Default: the target of the service's first TCP port. A process needs none.
+	// Default: the target of the service's first TCP port. A service that runs as a
+	// process instead of a container can always omit it.
 	Port int `json:"port,omitempty" limit:"0..65535"`
 	// Respond with a 308 redirect to this URL, with the request's path and query
 	// appended, instead of forwarding the request.
@@ -37,8 +38,8 @@ type Route struct {
 	Certificate string `json:"certificate,omitempty"`
 }
 
-// TLSMode determines how a host gets its certificate. Except with none, HTTP
-// requests are redirected to HTTPS.
+// TLSMode determines how a host gets its certificate. In every mode except `none`,
+// HTTP requests are redirected to HTTPS.
 type TLSMode string
 
 // TLS modes.
@@ -164,6 +165,7 @@ func (s AppSpec) UsesIngress() bool {
 	return false
 }
 
+// resolveRoute returns r normalized and with its default port filled in.
 func (s Service) resolveRoute(r Route) Route {
 	if r.Redirect == "" && r.Port == 0 {
 		ports := s.InstancePorts()

@@ -9,8 +9,8 @@ import (
 
 // GetSecrets returns the secret sets assigned to the calling node. The response
 // is an envelope containing a [SecretsDocument]. Each response is encrypted and
-// signed with a higher seq, so the agent can detect replays. See PROTOCOL.md,
-// "Secrets".
+// signed, and has a higher sequence number (seq) than the previous one, so the agent
+// can detect replays. See PROTOCOL.md, "Secrets".
 var GetSecrets = Endpoint[DocumentRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/secrets", Errors: []Code{NoEncryptionKey, SecretsTooLarge},
 }
@@ -104,8 +104,8 @@ type Secret struct {
 	Version int64 `json:"version"`
 	// Local user allowed to read the set, in addition to root.
 	AsUser string `json:"as_user,omitempty"`
-	// Nodes that receive the set for `beckon-agent run`. Apps that use the set
-	// receive it regardless of this selector.
+	// Nodes that receive the set, so that local processes can read it with
+	// `beckon-agent run`. Apps that use the set receive it regardless of this selector.
 	NodeSelector
 	// Names of the apps that may use the set. Omitted if any app may.
 	AllowedApps []string `json:"allowed_apps,omitempty"`
@@ -296,9 +296,10 @@ type DeleteSecretRequest struct {
 }
 
 // RekeySecrets re-encrypts all secret values, app specs, file keys and registry
-// passwords with a new key. A server whose database cannot be shared with
-// other servers also replaces its secret key file. An interrupted rekey
-// resumes when a server next starts.
+// passwords with a new key. It also replaces the server's secret key file, which
+// protects that key, unless the server uses PostgreSQL and --storage, in which case
+// other servers may have copies of the file. An interrupted rekey resumes when a
+// server next starts.
 var RekeySecrets = Endpoint[RekeySecretsRequest, SecretKey]{
 	Method: http.MethodPost, Path: "/api/v1/secret-key", Scope: ScopeAdmin,
 }

@@ -49,8 +49,9 @@ func (s Service) validateDatabases(v validator) {
 	}
 	v.check(len(s.Databases) == 0 || s.Container.NetworkMode == "", "databases",
 		"cannot be combined with network_mode, because the service must join the database's network")
-	// Docker resolves these names for every app on a database's network, before
-	// it queries any other DNS server.
+	// Docker's embedded DNS server resolves a container's name and hostname for every
+	// app on the database's network, before it queries any other DNS server. A name
+	// with a dot could therefore hijack a domain that those apps connect to.
 	for field, name := range sortedMap(map[string]string{"name": s.Container.Name, "hostname": s.Container.Hostname}) {
 		v.check(len(s.Databases) == 0 || !strings.Contains(name, "."), "container."+field,
 			"cannot contain a dot if the service links to a database, "+
@@ -163,7 +164,9 @@ func (s Service) validateNetworking(v validator, spec AppSpec) {
 	}
 }
 
-// validateOverlap checks that instances that run at the same time can coexist.
+// validateOverlap checks that a service with a resource that only one instance can
+// hold, such as a fixed port, never runs several instances at the same time, either
+// as replicas or during a start-first update.
 func (s Service) validateOverlap(v validator) {
 	checkNotShared := func(used bool, what string) {
 		v.check(!used || s.ReplicaCount() <= 1, "replicas",
@@ -207,7 +210,7 @@ var mountFields = map[MountType][]string{
 }
 
 func (m Mount) validate(v validator, spec AppSpec) {
-	defined, maxMode := true, 0o777 // setuid files must not reach the node's disk
+	defined, maxMode := true, 0o777 // no setuid bit on files that are written to the node's disk
 	switch m.Type {
 	case MountVolume:
 		if m.Source != "" {

@@ -62,8 +62,9 @@ type Service struct {
 	Databases []string `json:"databases,omitempty"`
 	// Instances per node. Default: 1.
 	Replicas *int `json:"replicas,omitempty" limit:"0..100"`
-	// Run to completion once per configuration. Implied if another service
-	// depends on this one with service_completed_successfully.
+	// Run to completion instead of continuously. A deploy runs a completed job again
+	// only if its configuration has changed. Implied if another service depends on
+	// this one with service_completed_successfully.
 	Job bool `json:"job,omitempty"`
 	// Services to wait for before starting, by name.
 	DependsOn map[string]Dependency `json:"depends_on,omitempty"`
@@ -226,7 +227,8 @@ const (
 	RestartNo RestartPolicy = "no"
 	// Restart after any exit.
 	RestartAlways RestartPolicy = "always"
-	// Same as always: a service that an operator stopped is never restarted.
+	// Same as `always`, because under either policy a service that an operator
+	// stopped is never restarted.
 	RestartUnlessStopped RestartPolicy = "unless-stopped"
 	// Restart after a nonzero exit code.
 	RestartOnFailure RestartPolicy = "on-failure"
@@ -293,7 +295,8 @@ const (
 	MountConfig MountType = "config"
 	// The source is a key of the spec's `secret_files`. Always read-only.
 	MountSecret MountType = "secret"
-	// The source is an absolute path on the node. Requires host access.
+	// The source is an absolute path on the node. This counts as host access, which
+	// requires the admin scope.
 	MountBind MountType = "bind"
 	// An in-memory file system, which has no source.
 	MountTmpfs MountType = "tmpfs"

@@ -11,13 +11,14 @@ import (
 
 // HostAccess returns the sorted paths of the settings that relax confinement or
 // name a resource that the app does not own, such as
-// services.web.container.privileged. Deploying a spec that has any requires the
-// admin scope and [TierManage]. The spec must be valid and not redacted.
+// services.web.container.privileged. Deploying a spec with any such setting requires
+// the admin scope and a node that grants [TierManage]. The spec must be valid and not
+// redacted.
 //
 // This is an allow-list: a setting needs host access unless it is known to be
 // harmless.
 func (s AppSpec) HostAccess() (paths []string) {
-	// add reports the fields of v that are set, except those that are always
+	// add appends to paths the fields of v that are set, except those that are always
 	// harmless (listed in always) or have a harmless value (true in confined).
 	add := func(prefix string, v any, confined map[string]bool, always ...string) {
 		for _, field := range nonEmptyFieldsExcept(v, always...) {
@@ -52,8 +53,9 @@ func (s AppSpec) HostAccess() (paths []string) {
 	return paths
 }
 
-// maxConfinedPids is half of the kernel's default pid_max. A higher limit would
-// not contain a fork bomb.
+// maxConfinedPids is the highest PID limit that does not need host access. It is
+// half of the kernel's default pid_max; with a higher limit, a fork bomb in the
+// container could exhaust the host's PIDs.
 const maxConfinedPids = 16384
 
 // Values that do not need host access.
@@ -63,8 +65,9 @@ var (
 		`NET_BIND_SERVICE|NET_RAW|SETFCAP|SETGID|SETPCAP|SETUID|SYS_CHROOT)`)
 	isNamespacedSysctl = anyOf(`(net|fs\.mqueue)(\.[\w-]+)+`,
 		`kernel\.(msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)`)
-	// The limits nice, rtprio and rttime would let a container starve the host.
-	// Locked memory counts toward the container's memory like any other.
+	// The limits nice, rtprio and rttime are excluded because they would let a
+	// container starve the host of CPU. The memlock limit is safe because locked
+	// memory counts toward the container's memory limit.
 	isSafeUlimit = anyOf("as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue",
 		"nofile", "nproc", "rss", "sigpending", "stack")
 	// This excludes unsafe options that the engine accepts, such as dev, bind and

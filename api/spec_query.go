@@ -171,8 +171,8 @@ func (s AppSpec) StartOrder() (order []string, err error) {
 }
 
 // InstanceConfig returns a deep copy of the service without the settings that
-// can change while its instances keep running. If the copies of two revisions
-// differ, the instances must be replaced.
+// can change while its instances keep running. If the result differs between two
+// revisions, the instances must be replaced.
 func (s Service) InstanceConfig() Service {
 	s.Replicas, s.DependsOn, s.Readiness = nil, nil, nil
 	s.Ports, s.Routes, s.DrainTimeoutS = s.InstancePorts(), nil, nil

@@ -1,9 +1,9 @@
 package api
 
-// Redact returns a copy of the spec that any operator may see. Interpolation can
-// put a password in any free-form text, so only structure is retained: images,
-// ports, mounts, dependencies, limits and policies. Environment variables,
-// configs and secret files retain their names but have empty values.
+// Redact returns a copy of the spec that any operator may see. Compose variable
+// interpolation can put a password in any free-form text, so only structure is
+// retained: images, ports, mounts, dependencies, limits and policies. Environment
+// variables, configs and secret files retain their names but have empty values.
 func (s AppSpec) Redact() AppSpec {
 	return AppSpec{
 		Redacted: true, Mirror: s.Mirror, Source: s.Source.redact(),

@@ -178,8 +178,10 @@ type validator struct {
 	err    *error
 }
 
+// at returns a validator for the fields nested in field.
 func (v validator) at(field string) validator { return validator{v.prefix + field + ".", v.err} }
 
+// index returns a validator for element i of the list in field.
 func (v validator) index(field string, i int) validator { return v.at(fmt.Sprintf("%s[%d]", field, i)) }
 
 func (v validator) check(ok bool, field, format string, args ...any) {
@@ -229,8 +231,8 @@ func (v validator) text(field string, values ...string) {
 	}
 }
 
-// env checks environment variables. An invalid name is not quoted, because it
-// may be a misplaced NAME=VALUE pair.
+// env checks environment variables. The error does not include an invalid name,
+// which may be a misplaced NAME=VALUE pair that contains a secret.
 func (v validator) env(field string, env map[string]string) {
 	for name, value := range sortedMap(env) {
 		v.check(name != "" && len(name) <= 255 && !strings.ContainsRune(name, '=') && isSingleLine(name),

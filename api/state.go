@@ -27,9 +27,9 @@ var States = []State{
 }
 
 // transitions is the command state machine. The agent's acknowledgment (ack) is
-// the commit point: a command cannot run before it and never times out after it.
-// An unacked command restored from a backup may have been acked after the backup
-// was taken, so it becomes Lost instead of Expired.
+// the commit point: a command cannot run before the ack and never times out after
+// the ack. An unacked command restored from a backup may have been acked after the
+// backup was taken, so it becomes Lost instead of Expired.
 var transitions = map[State][]State{
 	Queued:    {Delivered, Canceled, Expired, Lost},
 	Delivered: {Acked, Rejected, Canceled, Expired, Lost},

@@ -37,11 +37,12 @@ type Status struct {
 	AwaitingApproval int `json:"awaiting_approval"`
 	// Number of current deployments by state.
 	Deployments map[DeploymentState]int `json:"deployments"`
-	// Number of instances that have no deployment record.
+	// Number of orphans: deployments on nodes that the server has no record of.
 	Orphans int `json:"orphans"`
 	// Number of unfinished commands by state.
 	Commands map[State]int `json:"commands"`
-	// When a restore paused automatic changes. Omitted after [ResumeFleet].
+	// When automatic changes were paused because the server was restored from a
+	// backup. Omitted after [ResumeFleet].
 	FleetPausedAt *time.Time `json:"fleet_paused_at,omitempty"`
 }
 

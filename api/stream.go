@@ -21,7 +21,7 @@ const (
 	StreamOpen      = "open"      // follows the first cursors event; shows that no proxy is buffering
 	StreamReconnect = "reconnect" // maximum stream age reached; reconnect immediately
 	StreamReplaced  = "replaced"  // the node opened a newer stream
-	StreamRevoked   = "revoked"   // hint only; the next request confirms the revocation
+	StreamRevoked   = "revoked"   // the node may have been revoked; its next request confirms it
 )
 
 // Keepalive is the longest that a healthy stream goes without an event or

@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// CreateJoinToken creates a single-use join token and its pending node. The
-// secret is returned only in this response. An idempotent retry replaces the
-// secret under the same ID, or fails with token_used if the token has been used
-// or revoked. See PROTOCOL.md, "Join tokens".
+// CreateJoinToken creates a single-use join token, and a node that is pending until
+// a machine or cluster joins with that token. The secret is returned only in this
+// response. A retry with the same idempotency key returns a new secret for the same
+// token ID, or fails with token_used if the token has been used or revoked. See
+// PROTOCOL.md, "Join tokens".
 var CreateJoinToken = Endpoint[CreateJoinTokenRequest, CreatedJoinToken]{
 	Method: http.MethodPost, Path: "/api/v1/join-tokens", Scope: ScopeAdmin, Status: http.StatusCreated,
 	Errors: []Code{NotFound, NameTaken, NodeInactive, TokenUsed, WrongNodeKind},
@@ -26,7 +27,7 @@ type CreateJoinTokenRequest struct {
 	ExpiresInS int `json:"expires_in_s,omitempty" limit:"0..2592000"`
 	// ID or name of a node to revoke when the new one joins. That node may
 	// already be revoked, and must be of the same kind. A new Kubernetes cluster
-	// inherits its inventory scope.
+	// inherits the old one's inventory scope, which selects the resources to report.
 	Replaces string `json:"replaces,omitempty"`
 	// Allow the join even if an active node has the same machine ID.
 	AllowMachineReuse bool `json:"allow_machine_reuse,omitempty"`

@@ -19,7 +19,7 @@ const (
 // HostTraffic counts the requests for one routed host that finished since the
 // previous sample. See PROTOCOL.md, "Metrics".
 type HostTraffic struct {
-	// The host of a route, never a value that a client sent.
+	// The host as configured in the route, never the Host header that a client sent.
 	Host string `json:"host"`
 	// All requests, including WebSocket upgrades.
 	Requests  int64 `json:"requests"`
@@ -39,9 +39,10 @@ func (t HostTraffic) OtherStatus() int64 {
 	return t.Requests - t.Status2xx - t.Status3xx - t.Status4xx - t.Status5xx
 }
 
-// UnmarshalJSONFrom decodes a malformed entry as the zero value, which [Metrics]
-// removes. It fails only in strict mode, so that one bad host does not discard
-// the others.
+// UnmarshalJSONFrom decodes a malformed entry as the zero value, so that one such
+// entry does not cause the whole list of hosts to be dropped.
+// [Metrics.UnmarshalJSONFrom] then removes the entry. Under [UnmarshalStrict], a
+// malformed entry is an error instead.
 func (t *HostTraffic) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain HostTraffic
 	if isStrict(in) {

@@ -92,8 +92,9 @@ var GetUpload = Endpoint[TransferRequest, Transfer]{
 	Method: http.MethodGet, Path: "/agent/v1/transfers/{id}", Errors: []Code{NotFound},
 }
 
-// PutUploadChunk appends one chunk, encrypted with age, to an upload that the
-// server expects from the calling node. See PROTOCOL.md, "Transfers".
+// PutUploadChunk appends one chunk, encrypted in the age format (age-encryption.org),
+// to an upload that the server expects from the calling node. See PROTOCOL.md,
+// "Transfers".
 var PutUploadChunk = RawEndpoint{
 	Method: http.MethodPut, Path: "/agent/v1/transfers/{id}/content",
 	RequestContentType: "application/octet-stream", ContentType: "application/json",

@@ -11,7 +11,7 @@ import (
 // See PROTOCOL.md, "Trust document".
 var GetTrust = Endpoint[TrustRequest, Envelope]{
 	Method: http.MethodGet, Path: "/agent/v1/trust", Public: true, AnyProtocol: true,
-	// These apply only to signed requests.
+	// These errors apply only to requests that carry an HTTP message signature.
 	Errors: []Code{SignatureInvalid, StaleSignature, Replayed, ClockSkew, NodeUnknown, TooLarge, Unavailable},
 }
 
@@ -30,8 +30,8 @@ func (r TrustRequest) Validate() error {
 	return nil
 }
 
-// TrustDocument lists the fleet's public keys. Its envelope tag is
-// beckon-trust:v1.
+// TrustDocument lists the fleet's public keys. The signature of its envelope uses
+// the domain separation tag beckon-trust:v1.
 type TrustDocument struct {
 	// Increases whenever the trusted keys change. Agents receive it as
 	// `cursors.trust`.

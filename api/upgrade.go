@@ -100,7 +100,8 @@ type UpgradeAgentsRequest struct {
 	NodeSelector
 	// Version of a release. A leading "v" is ignored.
 	Version string `json:"version"`
-	// The only supported on_failure is pause; each node rolls itself back.
+	// The only supported on_failure is pause, because a node whose upgrade fails
+	// reverts to its previous version by itself.
 	Rollout RolloutPolicy `json:"rollout,omitzero"`
 	// Return the plan without upgrading.
 	DryRun bool `json:"dry_run,omitempty"`

@@ -12,7 +12,8 @@ type Webhook struct {
 	// Where the git host sends its requests. It is only a path if the server has no
 	// public URL.
 	URL string `json:"url"`
-	// Whether a push may deploy a spec that has host access.
+	// Whether a push may deploy a spec that has host access, such as a bind mount or
+	// a privileged container.
 	AllowHostAccess bool      `json:"allow_host_access,omitempty"`
 	CreatedBy       string    `json:"created_by,omitempty"`
 	UpdatedAt       time.Time `json:"updated_at"`
@@ -22,7 +23,7 @@ type Webhook struct {
 
 // WebhookDelivery is the outcome of a request from a git host.
 type WebhookDelivery struct {
-	// The build that the push started. Omitted if it was ignored or refused.
+	// The build that the push started. Omitted if the push was ignored or refused.
 	BuildID string `json:"build_id,omitempty"`
 	// What happened, such as why the request was ignored.
 	Message    string    `json:"message"`

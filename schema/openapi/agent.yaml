@@ -249,7 +249,8 @@ paths:
               $ref: '#/components/schemas/HeartbeatRequest'
       responses:
         "200":
-          description: 'OK: the node''s current cursors and the next heartbeat interval'
+          description: 'OK: holds the node''s cursors (the current versions of the
+            resources that it syncs) and the time until the next heartbeat'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -792,8 +793,8 @@ paths:
       summary: Returns the secret sets assigned to the calling node
       description: GetSecrets returns the secret sets assigned to the calling node.
         The response is an envelope containing a SecretsDocument. Each response is
-        encrypted and signed with a higher seq, so the agent can detect replays. See
-        PROTOCOL.md, "Secrets".
+        encrypted and signed, and has a higher sequence number (seq) than the previous
+        one, so the agent can detect replays. See PROTOCOL.md, "Secrets".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -899,9 +900,9 @@ paths:
         - access
       summary: Returns the SSH keys authorized on the calling node
       description: GetAccess returns the SSH keys authorized on the calling node.
-        The response is an envelope containing an AccessDocument. Each response is
-        signed with a higher seq, so the agent can detect replays. See PROTOCOL.md,
-        "SSH access".
+        The response is an envelope containing an AccessDocument. Each response has
+        a higher sequence number (seq) than the previous one, so the agent can detect
+        replays. See PROTOCOL.md, "SSH access".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -1800,10 +1801,11 @@ paths:
       operationId: PutUploadChunk
       tags:
         - transfers
-      summary: Appends one chunk, encrypted with age, to an upload that the server
-        expects from the calling node
-      description: PutUploadChunk appends one chunk, encrypted with age, to an upload
-        that the server expects from the calling node. See PROTOCOL.md, "Transfers".
+      summary: Appends one chunk, encrypted in the age format (age-encryption.org),
+        to an upload that the server expects from the calling node
+      description: PutUploadChunk appends one chunk, encrypted in the age format (age-encryption.org),
+        to an upload that the server expects from the calling node. See PROTOCOL.md,
+        "Transfers".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -2440,12 +2442,13 @@ paths:
       operationId: BeginSnapshot
       tags:
         - inventory
-      summary: Starts the upload of a cluster's complete inventory and discards any
-        unfinished one
-      description: BeginSnapshot starts the upload of a cluster's complete inventory
-        and discards any unfinished one. The previous snapshot stays visible until
-        CommitSnapshot. It fails with scope_changed unless the scope equals the server's,
-        and while the fleet is paused after a restore. See PROTOCOL.md, "Inventory".
+      summary: Starts the upload of a snapshot (a cluster's complete inventory) and
+        discards any unfinished upload
+      description: BeginSnapshot starts the upload of a snapshot (a cluster's complete
+        inventory) and discards any unfinished upload. The previous snapshot stays
+        visible until CommitSnapshot. The request fails with scope_changed if the
+        agent's inventory scope differs from the server's, or if the fleet is paused
+        after a server restore. See PROTOCOL.md, "Inventory".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -2687,7 +2690,7 @@ paths:
               $ref: '#/components/schemas/InventoryStatus'
       responses:
         "200":
-          description: 'OK: tells the agent whether the server''s inventory matches'
+          description: 'OK: tells the agent whether it must send a new snapshot'
           headers:
             X-Protocol-Min:
               $ref: '#/components/headers/X-Protocol-Min'
@@ -3650,8 +3653,8 @@ components:
           format: date-time
     AccessLogEntry:
       description: AccessLogEntry records that sshd looked up a key and the agent
-        authorized it. The lookup precedes proof of the private key, so only the sshd
-        log shows whether the login succeeded.
+        authorized it. The lookup happens before the client proves that it has the
+        private key, so only the sshd log shows whether the login succeeded.
       type: object
       required:
         - id
@@ -3780,7 +3783,8 @@ components:
           maximum: 65535
           description: 'Port on which the service accepts plain HTTP. It need not
             be published. Default: the target of the service''s first TCP port. A
-            process needs none.'
+            service that runs as a process instead of a container can always omit
+            it.'
         redirect:
           type: string
           description: Respond with a 308 redirect to this URL, with the request's
@@ -3945,9 +3949,10 @@ components:
           description: Port on which a static site or buildpacks app must listen.
         host_access:
           type: boolean
-          description: The app has host access. Such a build must not share a cache
-            with the app's other builds, which tokens without the admin scope can
-            start.
+          description: Whether the app has host access, such as a privileged container.
+            If so, the build must not share a cache with the app's other builds, because
+            a token without the admin scope can start those builds and poison their
+            cache.
     BuildPayload:
       description: BuildPayload is the payload of a build command.
       type: object
@@ -3973,7 +3978,8 @@ components:
           description: Platform to build for, such as linux/amd64.
         context:
           $ref: '#/components/schemas/Archive'
-          description: Source directory. Its key is in CommandSecrets.FileKeys.
+          description: Encrypted archive of the source directory. Its decryption key
+            is in CommandSecrets.FileKeys.
         input_sha256:
           type: string
           description: SHA-256 of the build field of CommandSecrets, in lowercase
@@ -4847,8 +4853,8 @@ components:
           description: 'What to do with existing data. Default: the mode `empty`.'
         safety_backup_id:
           type: string
-          description: Backup to take of the current data. If it fails, nothing is
-            replaced.
+          description: ID for a backup of the current data, which is taken first.
+            If that backup fails, nothing is replaced.
     DBImportResult:
       description: DBImportResult is the output of a db.import command, even one that
         failed.
@@ -4931,7 +4937,8 @@ components:
           type: string
         final_backup_id:
           type: string
-          description: Backup to take first. If it fails, nothing is deleted.
+          description: ID for a final backup, which is taken first. If that backup
+            fails, nothing is deleted.
     DBRestorePayload:
       description: DBRestorePayload is the payload of a db.restore or db.verify command.
       type: object
@@ -4945,8 +4952,8 @@ components:
           $ref: '#/components/schemas/BackupSource'
         safety_backup_id:
           type: string
-          description: Backup to take of the current data. If it fails, nothing is
-            replaced.
+          description: ID for a backup of the current data, which is taken first.
+            If that backup fails, nothing is replaced.
     DatabaseCredential:
       description: DatabaseCredential gives access to a managed database.
       type: object
@@ -5145,8 +5152,8 @@ components:
             exactly that image.
         exact_images:
           type: boolean
-          description: Forbids falling back to a cached image for the services in
-            images.
+          description: Forbids falling back to a cached image when a pull fails, for
+            the services listed in `images`.
         keep_stopped:
           type: boolean
           description: Leaves services that an operator has stopped in that state.
@@ -5424,7 +5431,8 @@ components:
           description: Request ID, as a urn:uuid URI.
         error:
           type: string
-          description: Copy of the detail, under a name that every agent version reads.
+          description: Copy of the error's `detail` field, under a name that every
+            agent version reads.
         agent_version:
           type: string
         agent_protocol:
@@ -5663,8 +5671,8 @@ components:
           type: string
           description: Digest of the applied configuration.
     HeartbeatResponse:
-      description: HeartbeatResponse is the node's current cursors and the next heartbeat
-        interval.
+      description: HeartbeatResponse holds the node's cursors (the current versions
+        of the resources that it syncs) and the time until the next heartbeat.
       type: object
       required:
         - server_time
@@ -5705,8 +5713,8 @@ components:
           items:
             type: string
           description: IDs of the deployments that the server expects on the node,
-            including orphans (instances with no deployment record). Set only if the
-            request included `hello`.
+            including those recorded as an Orphan. Set only if the request included
+            `hello`.
         name:
           type: string
           description: Current node name. Set only if the request included `hello`.
@@ -5768,7 +5776,8 @@ components:
       properties:
         host:
           type: string
-          description: The host of a route, never a value that a client sent.
+          description: The host as configured in the route, never the Host header
+            that a client sent.
         requests:
           type: integer
           format: int64
@@ -6124,8 +6133,8 @@ components:
           maxLength: 1024
           description: Why the inventory cannot be synchronized, such as its size.
     InventoryStatusResponse:
-      description: InventoryStatusResponse tells the agent whether the server's inventory
-        matches.
+      description: InventoryStatusResponse tells the agent whether it must send a
+        new snapshot.
       type: object
       properties:
         snapshot_required:
@@ -6614,7 +6623,8 @@ components:
         seq:
           type: integer
           format: int64
-          description: Seq of the last batch that the server accepted.
+          description: Sequence number of the last batch of lines that the server
+            accepted.
         expires_at:
           type: string
           format: date-time
@@ -6685,7 +6695,8 @@ components:
           type: string
           description: Digest, as sha256:HEX.
     MeshHealth:
-      description: MeshHealth summarizes a node's mesh. It does not affect placement.
+      description: MeshHealth summarizes the state of the mesh on a node. It does
+        not affect which nodes are selected to run an app.
       type: object
       required:
         - peers
@@ -6732,8 +6743,8 @@ components:
             port.
         serves_node:
           type: boolean
-          description: The peer is a gateway that serves this node's routes. Other
-            gateways may only forward ACME challenges.
+          description: The peer is a gateway that serves this node's routes. A gateway
+            without this flag may forward only ACME challenges to this node.
     MeshPeerStatus:
       description: MeshPeerStatus is the state of a tunnel, as seen from one end.
       type: object
@@ -6760,7 +6771,7 @@ components:
 
         * `Configured`: The configuration is applied.
         * `Starting`: The interface or the proxy is being started.
-        * `RangeConflict`: The address range overlaps a route of the node, or contains the address of its server, forward proxy or name server.
+        * `RangeConflict`: The mesh's address range overlaps an IP route of the node, or contains the address of the node's Beckon server, forward proxy or DNS server.
         * `PortInUse`: Another program is using the UDP port.
         * `Unavailable`: The agent cannot create the interface or its firewall rules, for example because it is not root or the system is not Linux.
         * `ProxyUnavailable`: The tunnel is up, but the proxy that receives requests is not.
@@ -6775,8 +6786,9 @@ components:
         - ProxyUnavailable
         - TierTooLow
     MeshReport:
-      description: MeshReport is the state of the mesh on a node. It has only a cursor
-        and settings once the mesh is disabled and removed.
+      description: MeshReport is the state of the mesh on a node. Once the mesh is
+        disabled and the agent has torn it down, the report has only a cursor and
+        settings.
       type: object
       required:
         - cursor
@@ -6785,9 +6797,9 @@ components:
         cursor:
           type: integer
           format: int64
-          description: Cursor of the peers document that the node last tried to apply.
-            The node has no peers other than those in that document, even if health
-            is not ready.
+          description: Cursor (version) of the peers document that the node last tried
+            to apply. The node has no peers other than those in that document, even
+            if `health.ready` is false.
         settings:
           $ref: '#/components/schemas/MeshSettings'
           description: Settings that the node is using. Defaults are not filled in
@@ -6802,8 +6814,8 @@ components:
             the node.
         health:
           $ref: '#/components/schemas/MeshHealth'
-          description: Outcome of applying the document. Heartbeats repeat it. If
-            the mesh is disabled, this field is present only if the mesh teardown
+          description: Outcome of applying the peers document, also sent in heartbeats.
+            If the mesh is disabled, this field is present only if the mesh teardown
             failed.
         driver:
           type: string
@@ -6837,14 +6849,15 @@ components:
             items:
               type: string
           description: Names of the apps with routes on each node that the gateway
-            serves, by node ID. It omits the gateway itself. A node must not receive
-            the requests of other apps.
+            serves, by node ID. The gateway itself is not listed. It must forward
+            to a node only the requests for the apps listed for that node.
         challenge_peers:
           type: array
           items:
             type: string
-          description: IDs of the peer gateways that serve the same nodes. This gateway
-            forwards ACME challenges to them if it did not order the certificate itself.
+          description: IDs of the peer gateways that serve the same nodes. When this
+            gateway receives an ACME challenge for a certificate that it did not order,
+            it forwards the challenge to them.
     MeshSettings:
       description: MeshSettings configures a node's membership in the WireGuard mesh.
       type: object
@@ -6961,7 +6974,7 @@ components:
         * `file`: The source is a key of the spec's `files`, or a path inside such a directory.
         * `config`: The source is a key of the spec's `configs`. Always read-only.
         * `secret`: The source is a key of the spec's `secret_files`. Always read-only.
-        * `bind`: The source is an absolute path on the node. Requires host access.
+        * `bind`: The source is an absolute path on the node. This counts as host access, which requires the admin scope.
         * `tmpfs`: An in-memory file system, which has no source.
       type: string
       enum:
@@ -7138,8 +7151,8 @@ components:
           type: boolean
           description: The server was restored from a backup and an operator has not
             yet resumed automatic changes, so the document may be out of date. An
-            agent that has an earlier document must keep using the earlier one, without
-            the peers in revoked_nodes.
+            agent that already has a peers document must keep using it instead of
+            this one, but must remove the peers listed in revoked_nodes.
         revoked_nodes:
           type: array
           items:
@@ -7462,10 +7475,11 @@ components:
         as_of:
           type: string
           format: date-time
-          description: The server_time from the response to the last heartbeat that
-            included `hello`. The agent must have received that response before it
-            inspected its instances. The server ignores the reported state of any
-            app that has a command result newer than this time.
+          description: 'Lets the server detect stale state: it ignores the reported
+            state of any app that has a command result newer than this time. The value
+            is the server_time from the response to the last heartbeat that included
+            `hello`. The agent must have received that response before it inspected
+            its instances.'
         deployments:
           type: array
           items:
@@ -7543,7 +7557,7 @@ components:
 
         * `no`: Do not restart.
         * `always`: Restart after any exit.
-        * `unless-stopped`: Same as always: a service that an operator stopped is never restarted.
+        * `unless-stopped`: Same as `always`, because under either policy a service that an operator stopped is never restarted.
         * `on-failure`: Restart after a nonzero exit code.
       type: string
       enum:
@@ -7603,7 +7617,8 @@ components:
       properties:
         salt:
           type: string
-          description: Random text that prevents guessing values from the digest.
+          description: Random salt, so that the secret values in the spec cannot be
+            guessed from `revision_sha256`.
         spec:
           $ref: '#/components/schemas/AppSpec'
     Route:
@@ -7630,7 +7645,8 @@ components:
           maximum: 65535
           description: 'Port on which the service accepts plain HTTP. It need not
             be published. Default: the target of the service''s first TCP port. A
-            process needs none.'
+            service that runs as a process instead of a container can always omit
+            it.'
         redirect:
           type: string
           description: Respond with a 308 redirect to this URL, with the request's
@@ -7716,8 +7732,9 @@ components:
             with the node's public key and bound to the enclosing Envelope.
         mesh:
           $ref: '#/components/schemas/MeshRoutes'
-          description: Present if the node is in the mesh. For a gateway, the `routes`
-            field also includes the routes of the nodes behind the gateway.
+          description: Present if the node is in the mesh. For a gateway (an ingress
+            node that forwards requests to other mesh nodes), the `routes` field also
+            includes the routes of those nodes.
     Runtime:
       description: |-
         Runtime identifies the driver that runs instances.
@@ -7925,8 +7942,9 @@ components:
           description: 'Instances per node. Default: 1.'
         job:
           type: boolean
-          description: Run to completion once per configuration. Implied if another
-            service depends on this one with service_completed_successfully.
+          description: Run to completion instead of continuously. A deploy runs a
+            completed job again only if its configuration has changed. Implied if
+            another service depends on this one with service_completed_successfully.
         depends_on:
           type: object
           additionalProperties:
@@ -8099,7 +8117,7 @@ components:
           description: Name of the app that owns the volume.
         volume:
           type: string
-          description: Volume key.
+          description: Key that identifies the volume within the app. See VolumeStatus.
         node_id:
           type: string
         node:
@@ -8155,7 +8173,7 @@ components:
           description: Whether the proxy had to reload its configuration.
     TLSMode:
       description: |-
-        TLSMode determines how a host gets its certificate. Except with none, HTTP requests are redirected to HTTPS.
+        TLSMode determines how a host gets its certificate. In every mode except `none`, HTTP requests are redirected to HTTPS.
 
         * `acme`: From an ACME server, by default Let's Encrypt.
         * `internal`: From a private CA on the node.
@@ -8220,8 +8238,8 @@ components:
           format: date-time
           description: Time at which the agent switched to this transport.
     TrustDocument:
-      description: TrustDocument lists the fleet's public keys. Its envelope tag is
-        beckon-trust:v1.
+      description: TrustDocument lists the fleet's public keys. The signature of its
+        envelope uses the domain separation tag beckon-trust:v1.
       type: object
       required:
         - generation
@@ -8280,8 +8298,9 @@ components:
           format: int64
     UnexpectedDeployment:
       description: UnexpectedDeployment describes a deployment that exists on a node
-        but is not in the server's active_deployments. It includes everything needed
-        to adopt it. See PROTOCOL.md, "Orphans".
+        but is not listed in active_deployments of the heartbeat response. It includes
+        everything that the server needs to adopt the deployment. See PROTOCOL.md,
+        "Orphans".
       type: object
       required:
         - deployment_id
@@ -8325,8 +8344,9 @@ components:
         recovery_data:
           type: string
           contentEncoding: base64
-          description: The recovery_data of the deploy command. Omitted if the agent
-            has lost it.
+          description: 'The recovery_data that came with the deploy command: a copy
+            of the revision that only the server can decrypt. Omitted if the agent
+            has lost it.'
     UpdateOrder:
       description: |-
         UpdateOrder determines whether old and new instances of a service overlap.

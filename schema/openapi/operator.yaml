@@ -347,11 +347,13 @@ paths:
       operationId: CreateJoinToken
       tags:
         - join-tokens
-      summary: Creates a single-use join token and its pending node
-      description: CreateJoinToken creates a single-use join token and its pending
-        node. The secret is returned only in this response. An idempotent retry replaces
-        the secret under the same ID, or fails with token_used if the token has been
-        used or revoked. See PROTOCOL.md, "Join tokens".
+      summary: Creates a single-use join token, and a node that is pending until a
+        machine or cluster joins with that token
+      description: CreateJoinToken creates a single-use join token, and a node that
+        is pending until a machine or cluster joins with that token. The secret is
+        returned only in this response. A retry with the same idempotency key returns
+        a new secret for the same token ID, or fails with token_used if the token
+        has been used or revoked. See PROTOCOL.md, "Join tokens".
       security:
         - operatorToken:
             - admin
@@ -674,9 +676,9 @@ paths:
         - nodes
       summary: Revokes a node if necessary and removes it from the list of nodes
       description: DeleteNode revokes a node if necessary and removes it from the
-        list of nodes. Unless forced, it fails with node_in_use if an active node
-        has apps. Its record remains available by ID for 30 days, so that the server
-        can notify its agent of the revocation.
+        list of nodes. Unless forced, it fails with node_in_use if the node is active
+        and has apps. The node's record remains available by ID for 30 days, so that
+        the server can notify the agent of the revocation.
       security:
         - operatorToken:
             - admin
@@ -781,11 +783,11 @@ paths:
       tags:
         - nodes
       summary: Activates a node that is awaiting approval
-      description: ApproveNode activates a node that is awaiting approval. The code
-        is displayed only on the joining machine, so it proves that no one else used
-        the token. An incorrect code fails with approval_code_wrong, and after five
-        the node is locked (approval_locked). A malformed code does not count as an
-        attempt. See PROTOCOL.md, "Approval".
+      description: ApproveNode activates a node that is awaiting approval. The approval
+        code is displayed only on the joining machine, so it proves that no one else
+        used the join token. An incorrect code fails with approval_code_wrong, and
+        after five incorrect codes the node can no longer be approved (approval_locked).
+        A malformed code does not count as an attempt. See PROTOCOL.md, "Approval".
       security:
         - operatorToken:
             - operate
@@ -915,7 +917,8 @@ paths:
         - nodes
       summary: Immediately and permanently revokes a node's identity
       description: RevokeNode immediately and permanently revokes a node's identity.
-        Its unacked commands are canceled, and its acked commands are marked as lost.
+        Unfinished commands are canceled if the agent has not acknowledged (acked)
+        them, and are otherwise marked as lost, because their outcome is unknown.
         See PROTOCOL.md, "Revocation".
       security:
         - operatorToken:
@@ -1521,7 +1524,7 @@ paths:
       summary: Creates or replaces an app without deploying it
       description: PutApp creates or replaces an app without deploying it. It returns
         201 if the app was created. It fails with not_found if the node or file does
-        not exist, and with secret_missing if a secret set does not.
+        not exist, and with secret_missing if a secret set does not exist.
       security:
         - operatorToken:
             - deploy
@@ -2881,9 +2884,10 @@ paths:
         - rollouts
       summary: Continues a paused rollout, retrying its failed nodes first
       description: ResumeRollout continues a paused rollout, retrying its failed nodes
-        first. It requires the admin scope for an agent upgrade, and if the app has
-        host access, such as a privileged container. A rollout that a server restore
-        paused cannot be resumed before ResumeFleet.
+        first. It requires the admin scope for an agent upgrade or for an app that
+        has host access, such as a privileged container. A rollout that was paused
+        because the server was restored from a backup cannot be resumed until an operator
+        calls ResumeFleet.
       security:
         - operatorToken:
             - deploy
@@ -2941,10 +2945,10 @@ paths:
       operationId: CancelRollout
       tags:
         - rollouts
-      summary: Ends a rollout and cancels its unacked commands, or the upgrade requests
-        that no agent has fetched
-      description: CancelRollout ends a rollout and cancels its unacked commands,
-        or the upgrade requests that no agent has fetched. Nodes that were already
+      summary: Ends a rollout
+      description: CancelRollout ends a rollout. For an app, it cancels the commands
+        that agents have not yet acknowledged. For an agent upgrade, it cancels the
+        upgrade requests that agents have not yet fetched. Nodes that were already
         updated keep the revision until the next deploy or rollback.
       security:
         - operatorToken:
@@ -3442,10 +3446,11 @@ paths:
       operationId: RestoreVolume
       tags:
         - volumes
-      summary: Takes a safety backup and atomically replaces the contents of a volume
-        with a backup
-      description: RestoreVolume takes a safety backup and atomically replaces the
-        contents of a volume with a backup. It creates the volume if necessary.
+      summary: Atomically replaces the contents of a volume with a backup, after taking
+        a safety backup of the current contents
+      description: RestoreVolume atomically replaces the contents of a volume with
+        a backup, after taking a safety backup of the current contents. It creates
+        the volume if necessary.
       security:
         - operatorToken:
             - admin
@@ -3775,7 +3780,8 @@ paths:
       summary: Takes a final backup and deletes a database
       description: DeleteDatabase takes a final backup and deletes a database. Its
         backups are deleted 7 days later. The request fails while an app links to
-        the database, unless the database is in the state lost.
+        the database, unless the database's state is `lost` (its node is no longer
+        in the fleet).
       security:
         - operatorToken:
             - admin
@@ -4229,8 +4235,11 @@ paths:
       operationId: RestoreDatabase
       tags:
         - databases
-      summary: Takes a safety backup and atomically replaces the contents of a running
-        database with a backup, which may be of another database
+      summary: Atomically replaces the contents of a running database with a backup,
+        which may be of another database
+      description: RestoreDatabase atomically replaces the contents of a running database
+        with a backup, which may be of another database. It first takes a safety backup
+        of the current contents.
       security:
         - operatorToken:
             - admin
@@ -8001,8 +8010,9 @@ paths:
       summary: Re-encrypts all secret values, app specs, file keys and registry passwords
         with a new key
       description: RekeySecrets re-encrypts all secret values, app specs, file keys
-        and registry passwords with a new key. A server whose database cannot be shared
-        with other servers also replaces its secret key file. An interrupted rekey
+        and registry passwords with a new key. It also replaces the server's secret
+        key file, which protects that key, unless the server uses PostgreSQL and --storage,
+        in which case other servers may have copies of the file. An interrupted rekey
         resumes when a server next starts.
       security:
         - operatorToken:
@@ -9372,8 +9382,9 @@ paths:
         - operator-tokens
       summary: Creates an API token
       description: CreateOperatorToken creates an API token. The secret is returned
-        only in this response. An idempotent retry replaces the secret under the same
-        ID, or fails with conflict if the token has been used or revoked.
+        only in this response. A retry with the same idempotency key returns a new
+        secret for the same token ID, or fails with conflict if the token has been
+        used or revoked.
       security:
         - operatorToken:
             - admin
@@ -12658,7 +12669,8 @@ components:
           description: Platform to build for, such as linux/amd64.
         context:
           $ref: '#/components/schemas/Archive'
-          description: Source directory. Its key is in CommandSecrets.FileKeys.
+          description: Encrypted archive of the source directory. Its decryption key
+            is in CommandSecrets.FileKeys.
         input_sha256:
           type: string
           description: SHA-256 of the build field of CommandSecrets, in lowercase
@@ -13876,7 +13888,8 @@ components:
           type: string
           description: ID or name of a node to revoke when the new one joins. That
             node may already be revoked, and must be of the same kind. A new Kubernetes
-            cluster inherits its inventory scope.
+            cluster inherits the old one's inventory scope, which selects the resources
+            to report.
         allow_machine_reuse:
           type: boolean
           description: Allow the join even if an active node has the same machine
@@ -14064,8 +14077,8 @@ components:
           description: 'What to do with existing data. Default: the mode `empty`.'
         safety_backup_id:
           type: string
-          description: Backup to take of the current data. If it fails, nothing is
-            replaced.
+          description: ID for a backup of the current data, which is taken first.
+            If that backup fails, nothing is replaced.
     DBImportResult:
       description: DBImportResult is the output of a db.import command, even one that
         failed.
@@ -14148,7 +14161,8 @@ components:
           type: string
         final_backup_id:
           type: string
-          description: Backup to take first. If it fails, nothing is deleted.
+          description: ID for a final backup, which is taken first. If that backup
+            fails, nothing is deleted.
     DBRestorePayload:
       description: DBRestorePayload is the payload of a db.restore or db.verify command.
       type: object
@@ -14162,8 +14176,8 @@ components:
           $ref: '#/components/schemas/BackupSource'
         safety_backup_id:
           type: string
-          description: Backup to take of the current data. If it fails, nothing is
-            replaced.
+          description: ID for a backup of the current data, which is taken first.
+            If that backup fails, nothing is replaced.
     Database:
       description: Database is a managed PostgreSQL database. It stays on one node.
       type: object
@@ -14589,8 +14603,8 @@ components:
             exactly that image.
         exact_images:
           type: boolean
-          description: Forbids falling back to a cached image for the services in
-            images.
+          description: Forbids falling back to a cached image when a pull fails, for
+            the services listed in `images`.
         keep_stopped:
           type: boolean
           description: Leaves services that an operator has stopped in that state.
@@ -14868,7 +14882,8 @@ components:
           type: string
         mesh:
           type: boolean
-          description: The node's mesh settings, address or peers differ.
+          description: Whether the node's mesh settings, address or peers differ from
+            the desired state.
         scope:
           $ref: '#/components/schemas/InventoryScope'
           description: Which resources will be collected from a Kubernetes cluster
@@ -14990,7 +15005,8 @@ components:
           description: Request ID, as a urn:uuid URI.
         error:
           type: string
-          description: Copy of the detail, under a name that every agent version reads.
+          description: Copy of the error's `detail` field, under a name that every
+            agent version reads.
         agent_version:
           type: string
         agent_protocol:
@@ -16556,10 +16572,12 @@ components:
             and peers, and so may still have a peer that was removed.
         paused:
           type: boolean
-          description: The server was restored from a backup. Changes are stored,
-            but nodes apply only revocations until an operator resumes the fleet.
+          description: The server was restored from a backup. Until an operator resumes
+            automatic changes with ResumeFleet, mesh changes are stored but not applied,
+            except that nodes remove the peers that were revoked or left.
     MeshHealth:
-      description: MeshHealth summarizes a node's mesh. It does not affect placement.
+      description: MeshHealth summarizes the state of the mesh on a node. It does
+        not affect which nodes are selected to run an app.
       type: object
       required:
         - peers
@@ -16585,7 +16603,7 @@ components:
 
         * `Configured`: The configuration is applied.
         * `Starting`: The interface or the proxy is being started.
-        * `RangeConflict`: The address range overlaps a route of the node, or contains the address of its server, forward proxy or name server.
+        * `RangeConflict`: The mesh's address range overlaps an IP route of the node, or contains the address of the node's Beckon server, forward proxy or DNS server.
         * `PortInUse`: Another program is using the UDP port.
         * `Unavailable`: The agent cannot create the interface or its firewall rules, for example because it is not root or the system is not Linux.
         * `ProxyUnavailable`: The tunnel is up, but the proxy that receives requests is not.
@@ -16736,7 +16754,8 @@ components:
         omitted:
           type: integer
           description: Number of nodes whose instances are partly or entirely left
-            out because of the limit on series. Filter by node or service to see them.
+            out because a response covers at most 20 instances. Filter by node or
+            service to see them.
         deploys:
           type: array
           items:
@@ -16796,7 +16815,7 @@ components:
         * `file`: The source is a key of the spec's `files`, or a path inside such a directory.
         * `config`: The source is a key of the spec's `configs`. Always read-only.
         * `secret`: The source is a key of the spec's `secret_files`. Always read-only.
-        * `bind`: The source is an absolute path on the node. Requires host access.
+        * `bind`: The source is an absolute path on the node. This counts as host access, which requires the admin scope.
         * `tmpfs`: An in-memory file system, which has no source.
       type: string
       enum:
@@ -17112,8 +17131,7 @@ components:
         paused:
           type: boolean
           description: The server was restored from a backup. Changed settings are
-            stored, but the node does not apply them until an operator resumes the
-            fleet.
+            stored, but the node does not apply them until an operator calls ResumeFleet.
         health:
           $ref: '#/components/schemas/MeshHealth'
           description: Last reported state. Omitted if the node has not reported on
@@ -17358,7 +17376,8 @@ components:
           description: The backup that is created, restored, verified or exported.
         safety_backup_id:
           type: string
-          description: The backup of the data that a restore or import replaced.
+          description: The backup that was taken before a restore or import replaced
+            the data.
         transfer_id:
           type: string
           description: The transfer to download once an export has succeeded.
@@ -17441,7 +17460,8 @@ components:
           description: The backup that is created, restored, verified or exported.
         safety_backup_id:
           type: string
-          description: The backup of the data that a restore or import replaced.
+          description: The backup that was taken before a restore or import replaced
+            the data.
         transfer_id:
           type: string
           description: The transfer to download once an export has succeeded.
@@ -17569,8 +17589,9 @@ components:
           format: int64
         spec:
           $ref: '#/components/schemas/AppSpec'
-          description: Redacted spec, from the recovery data. If it is omitted, the
-            orphan cannot be adopted.
+          description: Redacted spec, from the encrypted copy of the revision that
+            the node stored (recovery_data). If the spec is omitted, the orphan cannot
+            be adopted.
         state:
           $ref: '#/components/schemas/DeploymentState'
           description: One of running, degraded, stopped or unknown.
@@ -17668,8 +17689,8 @@ components:
             node can no longer renew and stops blocking the rotation.
     Placement:
       description: Placement selects the nodes that run an app. At most one of node
-        and labels may be set. Once a rollout has completed, the server keeps enforcing
-        it.
+        and labels may be set. The server keeps enforcing the placement after a rollout
+        has completed.
       type: object
       properties:
         node:
@@ -18159,8 +18180,8 @@ components:
           description: Back up the server itself.
         passphrase:
           type: string
-          description: Encrypts backups of the server. It is required for a new schedule
-            and is never returned.
+          description: Passphrase that encrypts backups of the server. It is required
+            for a new schedule that backs up the server, and is never returned.
         cron:
           type: string
           description: A five-field cron expression, or a shorthand such as `@daily`
@@ -18239,19 +18260,22 @@ components:
         username:
           type: string
           maxLength: 255
-          description: 'Default: git.'
+          description: 'Default: the user in the URL, the existing credential''s username,
+            or git.'
         password:
           type: string
           description: Password or access token of at most 16 KiB.
         ssh_key:
           type: string
           description: 'Unencrypted private key of at most 16 KiB in PEM format. Default
-            for an SSH URL: the server generates a key pair, whose public key can
-            be added as a deploy key.'
+            for an SSH URL: the existing credential''s key. For a new credential,
+            the server generates a key pair, whose public key can be added as a deploy
+            key.'
         known_hosts:
           type: string
           description: 'Trusted host keys in known_hosts format, at most 16 KiB. Default
-            for an SSH URL: the keys that the host presents now.'
+            for an SSH URL: the existing credential''s host keys or, for a new credential,
+            the keys that the host presents.'
         apps:
           type: array
           items:
@@ -18647,7 +18671,7 @@ components:
 
         * `no`: Do not restart.
         * `always`: Restart after any exit.
-        * `unless-stopped`: Same as always: a service that an operator stopped is never restarted.
+        * `unless-stopped`: Same as `always`, because under either policy a service that an operator stopped is never restarted.
         * `on-failure`: Restart after a nonzero exit code.
       type: string
       enum:
@@ -18865,8 +18889,8 @@ components:
           description: What the rollout is waiting for, or why it stopped.
         needs_fleet_resume:
           type: boolean
-          description: Whether a server restore paused the rollout, so that it cannot
-            be resumed before ResumeFleet.
+          description: Whether the rollout is paused because the server was restored
+            from a backup. It cannot be resumed until an operator calls ResumeFleet.
         batches:
           type: integer
           description: Number of batches started so far.
@@ -19055,7 +19079,8 @@ components:
           maximum: 65535
           description: 'Port on which the service accepts plain HTTP. It need not
             be published. Default: the target of the service''s first TCP port. A
-            process needs none.'
+            service that runs as a process instead of a container can always omit
+            it.'
         redirect:
           type: string
           description: Respond with a 308 redirect to this URL, with the request's
@@ -19117,7 +19142,8 @@ components:
           maximum: 65535
           description: 'Port on which the service accepts plain HTTP. It need not
             be published. Default: the target of the service''s first TCP port. A
-            process needs none.'
+            service that runs as a process instead of a container can always omit
+            it.'
         redirect:
           type: string
           description: Respond with a 308 redirect to this URL, with the request's
@@ -19708,8 +19734,9 @@ components:
           description: 'Instances per node. Default: 1.'
         job:
           type: boolean
-          description: Run to completion once per configuration. Implied if another
-            service depends on this one with service_completed_successfully.
+          description: Run to completion instead of continuously. A deploy runs a
+            completed job again only if its configuration has changed. Implied if
+            another service depends on this one with service_completed_successfully.
         depends_on:
           type: object
           additionalProperties:
@@ -19824,8 +19851,8 @@ components:
           description: Image reference, with @DIGEST if the server resolved it.
         resolved_on_node:
           type: boolean
-          description: Each node resolves the tag itself, and replaces the service
-            if the tag now refers to a different image.
+          description: Each node resolves the image tag itself, and replaces the service's
+            instances if the tag now refers to a different image.
         build:
           type: boolean
           description: The image is built first, and the service is replaced if the
@@ -20212,7 +20239,8 @@ components:
           description: Number of current deployments by state.
         orphans:
           type: integer
-          description: Number of instances that have no deployment record.
+          description: 'Number of orphans: deployments on nodes that the server has
+            no record of.'
         commands:
           type: object
           propertyNames:
@@ -20223,7 +20251,8 @@ components:
         fleet_paused_at:
           type: string
           format: date-time
-          description: When a restore paused automatic changes. Omitted after ResumeFleet.
+          description: When automatic changes were paused because the server was restored
+            from a backup. Omitted after ResumeFleet.
     Subject:
       description: Subject identifies the data that a backup, schedule or operation
         applies to.
@@ -20243,7 +20272,7 @@ components:
           description: Name of the app that owns the volume.
         volume:
           type: string
-          description: Volume key.
+          description: Key that identifies the volume within the app. See VolumeStatus.
         node_id:
           type: string
         node:
@@ -20299,7 +20328,7 @@ components:
           description: Whether the proxy had to reload its configuration.
     TLSMode:
       description: |-
-        TLSMode determines how a host gets its certificate. Except with none, HTTP requests are redirected to HTTPS.
+        TLSMode determines how a host gets its certificate. In every mode except `none`, HTTP requests are redirected to HTTPS.
 
         * `acme`: From an ACME server, by default Let's Encrypt.
         * `internal`: From a private CA on the node.
@@ -20353,8 +20382,8 @@ components:
           format: date-time
           description: Time at which the agent switched to this transport.
     TrustDocument:
-      description: TrustDocument lists the fleet's public keys. Its envelope tag is
-        beckon-trust:v1.
+      description: TrustDocument lists the fleet's public keys. The signature of its
+        envelope uses the domain separation tag beckon-trust:v1.
       type: object
       required:
         - generation
@@ -20557,8 +20586,8 @@ components:
           description: Version of a release. A leading "v" is ignored.
         rollout:
           $ref: '#/components/schemas/RolloutPolicy'
-          description: The only supported on_failure is pause; each node rolls itself
-            back.
+          description: The only supported on_failure is pause, because a node whose
+            upgrade fails reverts to its previous version by itself.
         dry_run:
           type: boolean
           description: Return the plan without upgrading.
@@ -20768,7 +20797,8 @@ components:
             the server has no public URL.
         allow_host_access:
           type: boolean
-          description: Whether a push may deploy a spec that has host access.
+          description: Whether a push may deploy a spec that has host access, such
+            as a bind mount or a privileged container.
         created_by:
           type: string
         updated_at:
@@ -20786,7 +20816,7 @@ components:
       properties:
         build_id:
           type: string
-          description: The build that the push started. Omitted if it was ignored
+          description: The build that the push started. Omitted if the push was ignored
             or refused.
         message:
           type: string
