@@ -40,7 +40,7 @@ If a newer version of the agent is already installed, it is not replaced: the ne
 binary performs the installation instead of this one. To replace it anyway, add
 --allow-downgrade.
 
-The proxy settings that you give this command, as flags or environment variables, are
+The proxy settings and --transport, whether given as flags or environment variables, are
 saved for the service to use. The values of --state, --docker, --no-databases, --no-mesh
 and --no-remote-upgrades are also saved, in /etc/beckon/agent.env. To undo a saved --no-*
 flag, run the command again with that flag set to false, as in --no-databases=false.

@@ -82,7 +82,8 @@ func alertRuleCommand() *urfave.Command {
 						Name: "delay", DefaultText: "unchanged", Usage: "Fire once a problem has lasted `DURATION`",
 					},
 					&urfave.IntFlag{
-						Name: "threshold", DefaultText: "unchanged", Usage: "Fire at `PERCENT` disk usage",
+						Name: "threshold", DefaultText: "unchanged",
+						Usage: "Fire when disk usage reaches `PERCENT`",
 					},
 				},
 				Action: apiAction(setAlertRule),

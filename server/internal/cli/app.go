@@ -104,7 +104,8 @@ func showApp(ctx context.Context, inv *invocation) error {
 			return err
 		}
 		if app.Status.FallbackRevision > 0 {
-			inv.warn(fmt.Sprintf("revision %d failed; the services listed are those of the stored spec", app.Revision))
+			inv.warn(fmt.Sprintf("revision %d failed; the services listed are from the stored spec "+
+				"and may differ from what is running", app.Revision))
 		}
 		if err := printSection(inv, "SERVICE | SOURCE | REPLICAS | PORTS | LIMITS", serviceRows(app.Spec)); err != nil {
 			return err
@@ -207,10 +208,10 @@ func appSource(spec api.AppSpec) string {
 	return pluralize(len(spec.Services), "service")
 }
 
-// currentDeployments returns the app's live deployments and the failures of its
-// latest revision. It reads one page for each state, so that running
-// deployments cannot crowd out the other states. partial is true if any state
-// has more pages.
+// currentDeployments returns the app's deployments that have not failed or been
+// replaced or removed, plus the failed deployments of its latest revision. It reads
+// one page for each state, so that running deployments cannot crowd out the other
+// states. partial is true if any state has more pages.
 func (inv *invocation) currentDeployments(
 	ctx context.Context, app api.App, node string,
 ) (_ []api.Deployment, partial bool, _ error) {
@@ -236,7 +237,8 @@ func (inv *invocation) currentDeployments(
 	return slices.Collect(maps.Values(byID)), partial, nil
 }
 
-// formatRevision returns text such as "7" or "7 (8 failed)".
+// formatRevision returns text such as "7", or "7 (8 failed)" if the nodes still run
+// revision 7 because revision 8 failed.
 func formatRevision(a api.App) string {
 	if a.Status.FallbackRevision > 0 {
 		return fmt.Sprintf("%d (%d failed)", a.Status.FallbackRevision, a.Revision)

@@ -128,7 +128,7 @@ func (inv *invocation) awaitAppCommands(
 	if err := inv.awaitCommands(ctx, limit, queued.Items); err != nil {
 		return cmdline.WithHint(err, backgroundHint(statusCmd))
 	}
-	if queued.Batch != nil && inv.json { // bring the counts up to date with the items
+	if queued.Batch != nil && inv.json { // reload the batch so that its counts match the items
 		if err := inv.awaitBatch(ctx, limit, queued.Batch, func(api.Batch) {}); err != nil {
 			return err
 		}

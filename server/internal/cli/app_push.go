@@ -40,13 +40,13 @@ func push(ctx context.Context, inv *invocation) error {
 	if err != nil && !errors.Is(err, api.NotFound) {
 		return err
 	}
-	uploaded := &api.Archive{FileID: "pending"}
+	uploaded := &api.Archive{FileID: "pending"} // placeholder ID, replaced after the upload
 	spec, err := inv.specForPush(name, current, uploaded)
 	if err != nil {
 		return err
 	}
 	req := api.PutAppRequest{App: name, AppDefinition: api.AppDefinition{Spec: &spec, Placement: placement}}
-	if err := req.Validate(); err != nil { // before anything is uploaded
+	if err := req.Validate(); err != nil { // fail before uploading anything
 		return err
 	}
 	dir := inv.Args().Get(1)
@@ -65,7 +65,8 @@ func push(ctx context.Context, inv *invocation) error {
 }
 
 // specForPush returns a spec that runs archive, with the flags applied on top of
-// the app's current settings. A container app's settings are discarded.
+// the app's current settings. If the app currently runs in a container, its settings
+// are discarded.
 func (inv *invocation) specForPush(app string, current api.AppSpec, archive *api.Archive) (api.AppSpec, error) {
 	if len(current.Services) > 1 {
 		return api.AppSpec{}, cmdline.Usagef(

@@ -164,7 +164,7 @@ func TestDeploymentsOnOfflineNodes(t *testing.T) {
 	for state, want := range map[api.DeploymentState]string{
 		api.DeploymentRunning:  " running (node offline) ",
 		api.DeploymentStarting: " starting (node offline) ",
-		api.DeploymentFailed:   " failed  ", // final, whatever happens to the node
+		api.DeploymentFailed:   " failed  ", // a final state, so no "(node offline)" suffix
 	} {
 		f := newFakeServer(t)
 		stub(f, api.ListDeployments, deploymentPage(offline(state)))

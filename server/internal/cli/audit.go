@@ -109,7 +109,8 @@ entries removed from the end of the log.`,
 					&urfave.StringFlag{
 						Name:    "ca-sha256",
 						EnvVars: []string{apiclient.PinEnv},
-						Usage:   "Require the log to be authenticated by the CA with this SHA-256 `FINGERPRINT`",
+						Usage: "Fail unless the log's signing keys are certified by the fleet CA " +
+							"with this SHA-256 `FINGERPRINT`",
 					},
 					&urfave.StringSliceFlag{
 						Name:  "checkpoint",
@@ -199,7 +200,8 @@ func (inv *invocation) verifyExport(export io.Reader) error {
 			return nil
 		}
 		if pin == "" {
-			inv.infof("The log is authenticated by CA %s. Confirm that this is your fleet CA.", report.CA)
+			inv.infof("The log's signing keys are certified by CA %s. Confirm that this is your fleet CA.",
+				report.CA)
 		}
 		inv.infof("Entries verified: %d. Save this checkpoint to detect truncation later:", report.Entries)
 		return inv.printf("%s", report.Head)

@@ -320,8 +320,9 @@ func checkServer(ctx context.Context, inv *invocation) error {
 	return nil
 }
 
-// openServerBackup opens the argument of the restore command. An existing file
-// takes precedence over backup storage, which the environment may have configured.
+// openServerBackup opens the backup named by the restore command's argument: stdin, a
+// local file, or a backup in backup storage. An existing file takes precedence, because
+// backup storage may be set by an environment variable and not meant for this command.
 func (inv *invocation) openServerBackup(ctx context.Context, hasPassphrase bool) (io.ReadCloser, error) {
 	arg := inv.Args().First()
 	if arg == "-" {
@@ -333,7 +334,9 @@ func (inv *invocation) openServerBackup(ctx context.Context, hasPassphrase bool)
 		return file, err
 	case arg != api.LatestBackup && inv.String("backup-storage") == "" && inv.String("storage") == "":
 		return nil, cmdline.Usagef("file %s does not exist", arg)
-	case !hasPassphrase: // decryption also authenticates the backup
+	case !hasPassphrase:
+		// Decrypting with the passphrase also proves that the backup was not forged
+		// by someone who can write to the storage.
 		return nil, cmdline.Usagef("file %s does not exist, and restoring from backup storage requires "+
 			"--passphrase-file", arg)
 	}

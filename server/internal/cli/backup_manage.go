@@ -46,7 +46,8 @@ in full. If the server has a copy of the backup (the off-node copy), that copy i
 	}
 }
 
-// backupList describes a list of the backups that filter selects.
+// backupList returns the definition of a command that lists the backups that filter
+// selects.
 func backupList(
 	usage string, filter func(*invocation) api.SubjectFilter,
 ) list[api.ListBackupsRequest, api.Backup] {
@@ -73,6 +74,8 @@ func backupList(
 	}
 }
 
+// hasCopy reports whether the backup has a complete off-node copy, that is, a copy in
+// the server's backup storage.
 func hasCopy(b api.Backup) bool { return b.Copy != nil && b.Copy.State == api.BackupSucceeded }
 
 // backupLocations describes where a backup's data is, such as "node, off-node".
@@ -203,8 +206,8 @@ func noWaitCopyFlag() urfave.Flag {
 
 func backupWaitFlags() []urfave.Flag { return append(waitFlags(dataTimeout), noWaitCopyFlag()) }
 
-// finishBackup waits for the off-node copy of the backup that op created, and
-// reports where the backup is stored. The JSON output is op with a backup field.
+// finishBackup waits until the backup that op created has been copied to the server,
+// and reports where it is stored. The JSON output is op with an added "backup" field.
 func (inv *invocation) finishBackup(ctx context.Context, limit waitLimit, op withRawJSON[api.Operation]) error {
 	req, statusCmd := api.BackupRequest{ID: op.Value.BackupID}, "beckon backup show "+op.Value.BackupID
 	res, err := call(ctx, inv, api.GetBackup, req)

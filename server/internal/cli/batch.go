@@ -72,8 +72,9 @@ func batchFlags() []urfave.Flag {
 			DefaultText: "no limit",
 		},
 		&urfave.BoolFlag{
-			Name:  "late-joiners",
-			Usage: "Also send the command to matching nodes that join while the batch is running",
+			Name: "late-joiners",
+			Usage: "Also send the command to nodes that start to match --label while the batch " +
+				"is running, such as newly approved or relabeled nodes",
 		},
 	}
 }
@@ -114,8 +115,8 @@ func (inv *invocation) runBatch(ctx context.Context, limit waitLimit, req api.Cr
 	return batchError(b.Value, b.Value.Kind, limit)
 }
 
-// awaitBatch refreshes b and passes it to report until the batch stops or the
-// wait times out.
+// awaitBatch refreshes b and passes it to report until the batch finishes or
+// pauses, or the wait times out.
 func (inv *invocation) awaitBatch(
 	ctx context.Context, limit waitLimit, b *withRawJSON[api.Batch], report func(api.Batch),
 ) error {
@@ -245,11 +246,11 @@ func changeBatch(e api.Endpoint[api.ChangeBatchRequest, api.Batch]) func(context
 	}
 }
 
-// formatBatchLimit formats a limit such as "2 nodes". It returns unlimited if n
+// formatBatchLimit formats a limit such as "2 nodes". It returns noLimitText if n
 // is 0.
-func formatBatchLimit(n int, unit, unlimited string) string {
+func formatBatchLimit(n int, unit, noLimitText string) string {
 	if n == 0 {
-		return unlimited
+		return noLimitText
 	}
 	return pluralize(n, unit)
 }

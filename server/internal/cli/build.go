@@ -230,7 +230,8 @@ func (inv *invocation) buildError(ctx context.Context, b api.Build) error {
 	return cmdline.WithHint(cmdline.Failedf("build %s failed%s", b.ID, reasonSuffix(b.Message)), hint)
 }
 
-// activeRevision returns the newest revision that has not failed on every node.
+// activeRevision returns the app's latest revision or, if that one failed or was rolled
+// back, the earlier revision that the nodes still run.
 func activeRevision(a api.App) int64 { return cmp.Or(a.Status.FallbackRevision, a.Revision) }
 
 // appBuildFields returns the repository, deployed commits and latest build of an

@@ -83,8 +83,8 @@ func rotateCA(ctx context.Context, inv *invocation) error {
 	return inv.print(res, func() error { return inv.printCA(res.Value) })
 }
 
-// printCA prints the CA and the nodes that do not trust it yet. After a forced
-// rotation, those nodes are locked out.
+// printCA prints the CA and the nodes that do not trust it yet. If the rotation was
+// finished with --force, those nodes are locked out and must join again.
 func (inv *invocation) printCA(ca api.CA) error {
 	fields := []field{{"fingerprint", ca.SHA256}}
 	pendingLabel := "locked-out nodes"

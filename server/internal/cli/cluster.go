@@ -13,7 +13,7 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-const kubeTierHelp = `A cluster's access tier limits what its agent may read. No tier allows writes:
+const kubeTierHelp = `A cluster's access tier limits what its agent may read. All tiers are read-only:
   0  the cluster's UID and version
   1  adds Kubernetes nodes, storage classes and ingress classes
   2  adds namespaces, workloads, pods, services, ingresses and volume claims`
@@ -73,8 +73,8 @@ func listClustersCommand() *urfave.Command {
 	return clusters.command()
 }
 
-// getCluster returns the cluster that the first argument names.
-func (inv *invocation) getCluster(ctx context.Context) (res withRawJSON[api.Cluster], err error) {
+// fetchClusterFromArg fetches the cluster that the first argument names.
+func (inv *invocation) fetchClusterFromArg(ctx context.Context) (res withRawJSON[api.Cluster], err error) {
 	name, err := inv.nameArg()
 	if err != nil {
 		return res, err
@@ -83,7 +83,7 @@ func (inv *invocation) getCluster(ctx context.Context) (res withRawJSON[api.Clus
 }
 
 func showCluster(ctx context.Context, inv *invocation) error {
-	res, err := inv.getCluster(ctx)
+	res, err := inv.fetchClusterFromArg(ctx)
 	if err != nil {
 		return err
 	}
@@ -169,8 +169,8 @@ func (inv *invocation) warnAboutInventory(c api.Cluster) {
 }
 
 // suggestHigherTier prints a hint if the Helm release allows a higher tier than
-// the cluster uses. Raising access.tier in Helm does not raise the tier by
-// itself.
+// the cluster uses. Raising access.tier in Helm raises only the maximum; the tier in
+// use changes with "beckon cluster update".
 func (inv *invocation) suggestHigherTier(c api.Cluster) {
 	if c.Status == api.StatusActive && c.MaxTier > c.Scope.Tier {
 		inv.infof("the Helm release allows tier %d; to use it, run: beckon cluster update %s --tier %[1]d",

@@ -51,7 +51,7 @@ func listClusterResources(ctx context.Context, inv *invocation) (err error) {
 	if err != nil {
 		return err
 	}
-	cluster, err := inv.getCluster(ctx)
+	cluster, err := inv.fetchClusterFromArg(ctx)
 	if err != nil {
 		return err
 	}

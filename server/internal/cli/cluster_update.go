@@ -46,7 +46,7 @@ func updateCluster(ctx context.Context, inv *invocation) error {
 		return cmdline.Usagef(
 			"specify at least one of --tier, --pause, --resume, --exclude-namespace and --include-namespace")
 	}
-	before, err := inv.getCluster(ctx)
+	before, err := inv.fetchClusterFromArg(ctx)
 	if err != nil {
 		return err
 	}

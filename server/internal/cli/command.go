@@ -235,8 +235,8 @@ func (inv *invocation) payload(ctx context.Context) (json.RawMessage, error) {
 		if err != nil {
 			return nil, err
 		}
-		// This payload also works for remove, which identifies the app with the same
-		// fields.
+		// ServicesPayload is the payload of start, stop and restart. It also works for
+		// remove, whose payload identifies the app with the same fields.
 		return json.Marshal(api.ServicesPayload{AppID: a.Value.ID, App: a.Value.Name})
 	}
 	text := inv.String("payload")

@@ -38,7 +38,8 @@ func TestTokens(t *testing.T) {
 	code, out, errOut := f.run(line)
 	checkOutput(t, line, code, out, errOut, 0, command+"\n", lines(
 		"Run this command on the machine. The token is single-use and expires in 1h.",
-		"It needs beckon-agent. For a command that also installs it, first run: beckon release add FILE",
+		"The machine must already have beckon-agent. To get a command that also installs it, "+
+			"first run: beckon release add FILE",
 		"The machine will join as web-1 ("+idWeb1+") and print an approval code. Approve it with:",
 		"  beckon node approve web-1 --code CODE"))
 	want := `POST /api/v1/join-tokens {"name":"web-1","labels":{"role":"web","zone":"a,b"},` +
@@ -139,9 +140,11 @@ func TestNodes(t *testing.T) {
 	})
 	code, out, errOut = f.run("node revoke web-1")
 	checkOutput(t, "node revoke", code, out, errOut, 0, "node web-1 ("+idWeb1+") revoked; "+
-		"unacknowledged commands are canceled and acknowledged commands are marked lost\n", lines(
-		"warning: these databases are now lost: orders",
-		"to keep their data, join the machine again with: beckon token create --replaces web-1"))
+		"commands that it had not acknowledged are canceled, and its "+
+		"other unfinished commands are marked lost (outcome unknown)\n", lines(
+		"warning: the server can no longer manage these databases: orders",
+		"their data is still on the machine; to manage them again, rejoin it with: "+
+			"beckon token create --replaces web-1"))
 	checkContains(t, f.lastRequest(), "node="+idWeb1)
 	code, out, errOut = f.run("node revoke web-1")
 	checkOutput(t, "node revoke again", code, out, errOut, 5, "", "beckon: node web-1 is already revoked\n")

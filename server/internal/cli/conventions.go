@@ -18,9 +18,10 @@ const (
 	minWatchInterval  = 100 * time.Millisecond
 )
 
-// applyConventions adds the aliases and flags that follow from each command's
-// name. A command that gets --watch must be read-only, and must use apiAction
-// or localAction.
+// applyConventions adds standard aliases and flags based on each command's name. For
+// example, "list" gets the alias "ls" and the --watch flag. A command that gets --watch
+// must be read-only, because it runs repeatedly, and must use apiAction or localAction,
+// which implement the flag.
 func applyConventions(path string, commands []*urfave.Command) {
 	aliases := map[string]string{"list": "ls", "remove": "rm"}
 	watchable := []string{"list", "show", "status", "history", "placement", "backups", "resources"}

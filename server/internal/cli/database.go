@@ -40,7 +40,8 @@ func databaseCommand() *urfave.Command {
 		Aliases: []string{"database"},
 		Usage:   "Manage PostgreSQL databases",
 		Description: `A database runs in a container on one node and stays there. Only the apps that link
-to it can connect, and they are placed on the same node.`,
+to it (for example, with "beckon deploy --build DIR --database NAME") can connect, and
+they are placed on the same node.`,
 		Subcommands: []*urfave.Command{
 			createDatabaseCommand(),
 			databases.command(),

@@ -173,8 +173,8 @@ func (inv *invocation) transferProgress(label string, total int64) func(int64) {
 	}
 }
 
-// discardTransfer deletes a transfer from the server. If that fails, the transfer
-// expires.
+// discardTransfer deletes a transfer (a dump stored temporarily on the server). It
+// ignores errors because transfers expire automatically.
 func (inv *invocation) discardTransfer(ctx context.Context, id string) {
 	_, _ = call(ctx, inv, api.DeleteTransfer, api.DeleteTransferRequest{WriteOptions: writeOptions(0), ID: id})
 }
@@ -263,7 +263,8 @@ func (inv *invocation) downloadDump(
 	return result, cmdline.WithHint(err, retryHint)
 }
 
-// exportCommandLine returns the command that downloads the backup of an export.
+// exportCommandLine returns the command line that downloads the same backup as the
+// export operation op.
 func exportCommandLine(op api.Operation) string {
 	return "beckon db export " + op.Subject.Database + " FILE --backup " + op.BackupID
 }

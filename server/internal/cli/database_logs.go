@@ -44,7 +44,7 @@ func showDatabaseLogs(ctx context.Context, inv *invocation, name string) error {
 		for _, l := range res.Value.Lines[max(len(res.Value.Lines)-tail, 0):] {
 			text := l.At.UTC().Format(timestampLayout) + " " + l.Line
 			if inv.json {
-				data, _ := json.Marshal(l) // it was decoded from JSON
+				data, _ := json.Marshal(l) // cannot fail: l was decoded from JSON
 				text = cmdline.PrintableJSON(string(data))
 			}
 			if err := inv.printf("%s", text); err != nil {

@@ -48,12 +48,12 @@ first runs a build and prints the build log. A failed build changes nothing. The
 continues if you interrupt the command. The default timeout starts after the build, but
 an explicit --timeout includes the build time.
 
-With --build, you deploy a single service without a Compose file, and configure it with
---strategy and the options that follow it in the list below. These options require
---build. If you omit one, it keeps its value from the previous deploy. To restore the
-default of a build setting, pass "", as in --target "". A repeatable option, such as --env
-or --build-arg, replaces all of its previous values. If you use --route without --port,
-requests go to port 8080.
+With --build, you deploy a single service without a Compose file. Configure it with
+build options, such as --strategy and --dockerfile, and service options, such as --env
+and --route. These options require --build. If you omit one, it keeps its value from the
+previous deploy. To restore the default of a build setting, pass "", as in --target "".
+A repeatable option, such as --env or --build-arg, replaces all of its previous values.
+If you use --route without --port, requests go to port 8080.
 
 With --git, --file is a path in the repository, and --env-file is a local file whose
 variables are saved with the app.`,
@@ -68,10 +68,10 @@ variables are saved with the app.`,
 // Help for --file-conflicts. A rollback reads no local files, so "local" selects
 // the file that was uploaded for the earlier revision.
 const (
-	deployConflictsUsage = "Choose which `COPY` to keep if a file in a writable bind mount changed " +
-		"both locally and on the node: \"local\" or \"node\""
-	rollbackConflictsUsage = "Choose which `COPY` to keep if the rollback would overwrite a file " +
-		"that changed on the node in a writable bind mount: \"local\" (the earlier " +
+	deployConflictsUsage = "If a file in a writable bind mount changed both locally and on " +
+		"the node, keep the version from `SOURCE`: \"local\" or \"node\""
+	rollbackConflictsUsage = "If the rollback would overwrite a file in a writable bind mount " +
+		"that changed on the node, keep the version from `SOURCE`: \"local\" (the earlier " +
 		"revision's file) or \"node\""
 )
 

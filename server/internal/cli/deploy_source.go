@@ -118,7 +118,7 @@ func (inv *invocation) loadGit(ctx context.Context, url string) (app string, def
 	if err := inv.applyPlacementAndRolloutFlags(ctx, app, &def); err != nil {
 		return "", def, err
 	}
-	// A URL that contains a token is rejected before it is sent.
+	// Validate locally so that a URL that contains an access token is never sent.
 	return app, def, api.DeployAppRequest{App: app, AppDefinition: def}.Validate()
 }
 
@@ -172,7 +172,7 @@ func (inv *invocation) loadBuild(ctx context.Context, source string) (app string
 		return "", def, err
 	}
 	if err := (api.DeployAppRequest{App: app, AppDefinition: def}).Validate(); err != nil {
-		return "", def, err // before anything is uploaded
+		return "", def, err // fail before uploading anything
 	}
 	return app, def, inv.uploadContexts(ctx, project)
 }
@@ -216,8 +216,9 @@ func (inv *invocation) applyBuildFlags(b *api.BuildSpec) (err error) {
 	return err
 }
 
-// noteStoredContexts explains that redeploying an app does not pick up local
-// changes. It ignores errors because the note is only informational.
+// noteStoredContexts tells the user that a redeploy builds from the source files (build
+// contexts) uploaded earlier, so local changes are not included. It ignores errors
+// because the note is only informational.
 func (inv *invocation) noteStoredContexts(ctx context.Context, app string, plan api.Plan) {
 	if !slices.ContainsFunc(plan.Services, func(s api.ServicePlan) bool { return s.Build }) {
 		return

@@ -170,7 +170,7 @@ func (r *deployResult) loadDeployments(ctx context.Context, inv *invocation) err
 		if _, ok := latest[d.Value.NodeID]; ok {
 			continue
 		}
-		if !d.Value.State.Settled() { // newer revisions pushed it off the page
+		if !d.Value.State.Settled() { // not on the page of newest deployments, so fetch it by ID
 			if d, err = call(ctx, inv, api.GetDeployment, api.DeploymentRequest{ID: d.Value.ID}); err != nil {
 				return err
 			}
@@ -207,7 +207,7 @@ func (inv *invocation) reportDeployment(ctx context.Context, d api.Deployment) {
 		inv.reportIfChanged(node, state, state+reasonSuffix(d.Message))
 	} else if key, note := inv.describeNodeProblem(ctx, d.NodeID); note != "" {
 		inv.reportIfChanged(node, state+key, state+note)
-	} else if ctx.Err() == nil { // a canceled lookup does not mean that the node has a problem
+	} else if ctx.Err() == nil { // if the lookup was canceled, the node may still have a problem
 		inv.printSteps(d)
 	}
 }
@@ -230,9 +230,9 @@ func (inv *invocation) printSteps(d api.Deployment) {
 	}
 }
 
-// describeNodeProblem returns a deduplication key (see [invocation.reportIfChanged]) and a message
-// suffix for a node that is not online or cannot write its state. Errors are
-// ignored because the note is only informational.
+// describeNodeProblem returns a deduplication key (see [invocation.reportIfChanged]) and
+// a message suffix for a node that is not online, or whose agent cannot write its state
+// to disk. Errors are ignored because the note is only informational.
 func (inv *invocation) describeNodeProblem(ctx context.Context, id string) (key, text string) {
 	n, err := call(withoutRetries(ctx), inv, api.GetNode, api.NodeRequest{Node: id})
 	switch presence := n.Value.Presence; {

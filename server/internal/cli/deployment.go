@@ -120,8 +120,8 @@ func formatSecretVersions(m map[string]int64) string {
 	return strings.Join(parts, ", ")
 }
 
-// deploySucceeded reports whether a deploy reached its desired state. Changing
-// the environment of a stopped app leaves it stopped.
+// deploySucceeded reports whether a deploy reached its desired state. Stopped counts as
+// success, because changing the environment of a stopped app leaves it stopped.
 func deploySucceeded(d api.Deployment) bool {
 	return d.State == api.DeploymentRunning || d.State == api.DeploymentStopped
 }

@@ -7,7 +7,7 @@
 // "beckon node drain". The commands share these files:
 //
 //   - invocation.go: the state of one run, API requests and flag parsing
-//   - conventions.go: the aliases and flags that follow from a command's name
+//   - conventions.go: standard aliases and flags, based on a command's name
 //   - list.go: paging and list commands
 //   - print.go: tables, detail views and formatting
 //   - retry.go: retries while the server is unreachable

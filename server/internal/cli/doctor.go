@@ -100,7 +100,8 @@ func runDiagnostics(ctx context.Context, inv *invocation, node string) error {
 	if err := inv.awaitCommands(ctx, limit, commands); err != nil {
 		return cmdline.WithHint(err, hint)
 	}
-	// A truncated result has no output, so the stored report is an earlier one.
+	// A result that was truncated has no output. The server then still stores an earlier
+	// report, which the caller must not show as the new one.
 	if r := commands[0].Value.Result; r != nil && r.Status == api.OutcomeSucceeded && len(r.Output) == 0 {
 		return cmdline.WithHint(fmt.Errorf("node %s returned no report %s", node, r.Error), hint)
 	}

@@ -81,7 +81,7 @@ func startEventOutput(
 	}
 	row := func(e api.Event) []string {
 		row := cells(events.row(inv, e))
-		row[0] = e.At.UTC().Format(timestampLayout) // a relative time would become wrong
+		row[0] = e.At.UTC().Format(timestampLayout) // a relative time would go stale on screen
 		return row
 	}
 	// Leave room for typical values in later events.

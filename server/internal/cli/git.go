@@ -77,7 +77,7 @@ func gitLogin(ctx context.Context, inv *invocation) (err error) {
 			data, err := inv.readInput(inv.String(flag))
 			if err != nil {
 				return err
-			} else if len(data) == 0 { // the server would use its default instead
+			} else if len(data) == 0 { // the server would treat an empty value as unset
 				return cmdline.Usagef("--%s: %s is empty", flag, inv.String(flag))
 			}
 			*value = string(data)
@@ -176,7 +176,8 @@ func setWebhook(ctx context.Context, inv *invocation, app string) (err error) {
 	})
 }
 
-// webhookURL completes the URL of a webhook on a server that has no public URL.
+// webhookURL returns a webhook's absolute URL. A server without a public URL returns
+// only the path, so the URL that the CLI connects to is prepended.
 func (inv *invocation) webhookURL(w api.Webhook) string {
 	if !strings.HasPrefix(w.URL, "/") {
 		return w.URL

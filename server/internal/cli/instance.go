@@ -13,7 +13,7 @@ import (
 const instanceHeader = "NODE | REVISION | SERVICE | STATUS | PORTS"
 
 // printDeployments prints the instances of an app and the warnings from its
-// nodes. With many nodes, it prints totals and the first nodes with a problem.
+// nodes. With many nodes, it prints totals and the first few nodes with a problem.
 func (inv *invocation) printDeployments(deployments []api.Deployment) error {
 	deployments = slices.SortedStableFunc(slices.Values(deployments), func(a, b api.Deployment) int {
 		return cmp.Or(cmp.Compare(deploymentNode(a), deploymentNode(b)), cmp.Compare(b.Revision, a.Revision))
@@ -38,8 +38,8 @@ func (inv *invocation) printDeployments(deployments []api.Deployment) error {
 	return err
 }
 
-// currentInstances returns a deployment's instances, unless its state means
-// that they are incomplete or out of date.
+// currentInstances returns the instances of a running, degraded or stopped deployment.
+// It returns nil in other states, in which the list is incomplete or out of date.
 func currentInstances(d api.Deployment) []api.Instance {
 	switch d.State {
 	case api.DeploymentRunning, api.DeploymentDegraded, api.DeploymentStopped:
@@ -54,7 +54,8 @@ func onOfflineNode(d api.Deployment) bool {
 	return d.NodeOfflineSince != nil && (!d.State.Settled() || len(currentInstances(d)) > 0)
 }
 
-// offlineSuffix returns the suffix for the status of a deployment or its instances.
+// offlineSuffix returns " (node offline)" if [onOfflineNode] is true, to be appended to
+// the status of the deployment or its instances.
 func offlineSuffix(d api.Deployment) string {
 	if onOfflineNode(d) {
 		return " (node offline)"
@@ -89,7 +90,7 @@ func instanceRows(deployments ...api.Deployment) (rows [][]string) {
 	return rows
 }
 
-// instanceLabel returns SERVICE, or SERVICE.REPLICA if there are several.
+// instanceLabel returns SERVICE, or SERVICE.REPLICA if there are several replicas.
 func instanceLabel(service string, replica, replicas int) string {
 	if max(replica, replicas) > 1 {
 		return fmt.Sprintf("%s.%d", service, replica)

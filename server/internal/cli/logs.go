@@ -84,8 +84,9 @@ func showLogs(ctx context.Context, inv *invocation) error {
 }
 
 // watch prints logs until the stream ends or, when following, until ctx is
-// canceled. It resumes an interrupted stream after the last line received,
-// because the server disconnects stalled readers such as pagers.
+// canceled. It resumes an interrupted stream after the last line received. This is
+// needed even without --follow, because the server disconnects a client that stops
+// reading, as happens when the output is piped to a pager.
 func (v *logView) watch(ctx context.Context, req api.AppLogsRequest, start time.Time) error {
 	for delay := initialRetryDelay; ; delay = min(2*delay, 5*time.Second) {
 		err := v.read(ctx, req)

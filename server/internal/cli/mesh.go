@@ -274,7 +274,8 @@ func (inv *invocation) warnAboutUnservedMembers(nodes []api.NodeMesh, tunnels []
 
 func (inv *invocation) printMeshHints(mesh api.Mesh) {
 	if mesh.Paused {
-		inv.warn("nodes apply only revocations after a restore; allow other changes with: beckon fleet resume")
+		inv.warn("mesh changes are paused after a restore, except for the removal of revoked nodes; " +
+			"allow them with: beckon fleet resume")
 	}
 	if mesh.Gateways == 0 {
 		inv.infof("%s", noGatewayHint)

@@ -51,8 +51,8 @@ func meshSettingsFinding(n api.NodeMesh) api.Finding {
 }
 
 // tunnelsFinding returns a failure if every tunnel is unreachable. If only some
-// are, it returns a warning, because the cause is then probably at the other
-// end.
+// are, it returns a warning, because the cause is then probably the peer rather
+// than this node.
 func tunnelsFinding(n api.NodeMesh, tunnels []api.MeshTunnel) api.Finding {
 	f := api.Finding{Check: "mesh tunnels", Status: api.FindingWarning, Message: formatTunnelCounts(tunnels)}
 	sortTunnels(tunnels)

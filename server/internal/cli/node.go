@@ -19,7 +19,7 @@ func listNodesCommand() *urfave.Command {
 			&urfave.StringFlag{
 				Name: "status",
 				Usage: "Filter by `STATUS`: pending (not joined yet), awaiting_approval, active," +
-					" left or revoked",
+					" left (removed itself from the fleet) or revoked",
 			},
 			&urfave.StringFlag{Name: "search", Usage: "Filter by `TEXT` in the name or hostname, ignoring case"},
 			labelFlag("Show only nodes that match every `KEY=VALUE` label"),
@@ -139,7 +139,7 @@ func showNode(ctx context.Context, inv *invocation) error {
 		builder, builderErr := inv.nodeBuilderFields(ctx, n)
 		return errors.Join(err, meshErr, builderErr,
 			inv.printFields(slices.Concat(nodeFields(inv, n), builder, ingress, mesh)...),
-			printConditions(inv, n.Conditions), printInstances(inv, n.Metrics))
+			printConditions(inv, n.Conditions), printInstanceUsage(inv, n.Metrics))
 	})
 }
 
@@ -198,14 +198,15 @@ func revokeNode(ctx context.Context, inv *invocation) error {
 	}
 	defer reportLostDatabases(ctx, inv, res.Value)
 	return inv.print(res, func() error {
-		return inv.printf("node %s revoked; unacknowledged commands are canceled and "+
-			"acknowledged commands are marked lost",
+		return inv.printf("node %s revoked; commands that it had not acknowledged are canceled, and its "+
+			"other unfinished commands are marked lost (outcome unknown)",
 			nameWithID(res.Value.Name, res.Value.ID))
 	})
 }
 
-// reportLostDatabases names the databases of a revoked node. The revocation has
-// succeeded, so a failure to list them is only a warning.
+// reportLostDatabases warns that the databases of a revoked node are now in the state
+// "lost": their data is still on the machine, but the server cannot manage them. The
+// revocation has already succeeded, so a failure to list them is only a warning.
 func reportLostDatabases(ctx context.Context, inv *invocation, n api.Node) {
 	res, err := call(ctx, inv, api.ListDatabases, api.ListDatabasesRequest{
 		PageRequest: api.PageRequest{Limit: api.MaxNodeDatabases}, Node: n.ID,
@@ -219,8 +220,9 @@ func reportLostDatabases(ctx context.Context, inv *invocation, n api.Node) {
 		names = append(names, db.Name)
 	}
 	if len(names) > 0 {
-		inv.infof("warning: these databases are now lost: %s", strings.Join(names, ", "))
-		inv.infof("to keep their data, join the machine again with: beckon token create --replaces %s", n.Name)
+		inv.infof("warning: the server can no longer manage these databases: %s", strings.Join(names, ", "))
+		inv.infof("their data is still on the machine; to manage them again, rejoin it with: "+
+			"beckon token create --replaces %s", n.Name)
 	}
 }
 
@@ -333,8 +335,8 @@ func statusWithAvailability(n api.Node) string {
 	return string(n.Status)
 }
 
-// formatPresence returns the node's presence, which applies only to joined
-// nodes.
+// formatPresence returns whether the node is online, offline or unknown. It returns
+// the placeholder unless the node is active or awaiting approval.
 func formatPresence(n api.Node) string {
 	if !n.Status.Joined() {
 		return placeholder

@@ -53,8 +53,9 @@ because that node can build it.`,
 						DefaultText: "half of the node's memory, divided by --max-concurrent",
 					}),
 					cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
-						Name:  "platform",
-						Usage: "Also build for `PLATFORM`, such as linux/arm64, by emulation; \"\" removes all",
+						Name: "platform",
+						Usage: "Also build for `PLATFORM`, such as linux/arm64, by emulation; " +
+							"\"\" removes all emulated platforms",
 					}),
 				},
 				Action: set(true),

@@ -10,7 +10,8 @@ import (
 )
 
 // A componentUpdate changes the settings of a component that a node runs, such as
-// its reverse proxy. It holds the server's latest response.
+// its reverse proxy. An implementation retains the server's latest response, on which
+// status and result are based.
 type componentUpdate interface {
 	// save stores the new settings.
 	save(ctx context.Context, nodeID string) error
@@ -77,8 +78,8 @@ func (inv *invocation) updateComponents(
 }
 
 // awaitComponents refreshes updates until the node has applied them, and returns
-// an error if a component is not ready. It only warns if the node is offline or
-// the fleet is paused.
+// an error if a component is not ready. If the node is offline or not active yet, or
+// changes are paused after a restore, it prints a warning instead of waiting.
 func (inv *invocation) awaitComponents(
 	ctx context.Context, limit waitLimit, n api.Node, updates []componentUpdate,
 ) error {

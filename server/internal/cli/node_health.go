@@ -15,8 +15,8 @@ func printConditions(inv *invocation, conditions []api.Condition) error {
 	return printSection(inv, "CONDITION | STATUS | REASON | SINCE | MESSAGE", rows)
 }
 
-// printInstances prints the resource usage of a node's instances.
-func printInstances(inv *invocation, s *api.Sample) error {
+// printInstanceUsage prints the resource usage of a node's instances.
+func printInstanceUsage(inv *invocation, s *api.Sample) error {
 	if s == nil {
 		return nil
 	}

@@ -95,7 +95,8 @@ func setNodeMesh(ctx context.Context, inv *invocation, name string) error {
 		return err
 	}
 	// A node must have ingress enabled for as long as it is a gateway, so the order of
-	// the two updates matters. The first mesh argument only selects the JSON output.
+	// the two updates matters. In each call, the first mesh is the primary argument,
+	// which only selects the JSON output.
 	if mesh.settings.Gateway {
 		ingress.settings.Enabled = true
 		return inv.updateComponents(ctx, name, mesh, ingress, mesh)
@@ -130,7 +131,7 @@ func newMeshUpdate(ctx context.Context, inv *invocation, name string) (*meshUpda
 
 // checkNoGatewayHasLabels returns an error if any gateway is limited by labels.
 // This prevents a forgotten --mesh-gateway-label from giving a new gateway the
-// routes and certificate keys of every site.
+// routes and certificate keys of every mesh node.
 func (inv *invocation) checkNoGatewayHasLabels(ctx context.Context) error {
 	nodes, err := inv.meshNodes(ctx, "")
 	for _, n := range values(nodes) {
@@ -164,7 +165,7 @@ func (u *meshUpdate) status() componentStatus {
 		name: "the mesh", capability: api.CapabilityMesh,
 		enabled: m.Settings.Enabled, settled: m.Applied && !m.Settings.Enabled,
 	}
-	if h := m.Health; h != nil { // a disabled mesh has health only if its removal failed
+	if h := m.Health; h != nil { // a disabled mesh reports health only if its removal failed
 		s.settled = !s.enabled || m.Applied && h.Reason != api.MeshStarting
 		s.failed, s.message = s.settled && !h.Ready, h.Message
 	}

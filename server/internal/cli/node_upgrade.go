@@ -13,7 +13,8 @@ import (
 	urfave "github.com/urfave/cli/v2"
 )
 
-// upgradeTimeout allows for ten batches and a canary, each with a trial period.
+// upgradeTimeout is the default --timeout of "node upgrade". It allows for a canary and
+// ten batches, each of which waits for the new agents to prove that they work.
 const upgradeTimeout = time.Hour
 
 func upgradeNodesCommand() *urfave.Command {
@@ -116,7 +117,8 @@ func describeUpgradePlan(p api.UpgradeAgentsResponse, dryRun bool) string {
 	return text + formatList("Skipped", skipped)
 }
 
-// reportUpgradingNodes reports the progress of each node in a small batch.
+// reportUpgradingNodes reports the progress of each node that is being upgraded, unless
+// there are more than maxDetailedNodes.
 func (inv *invocation) reportUpgradingNodes(ctx context.Context, r api.Rollout) {
 	if n := r.Counts[api.RolloutNodeUpdating]; n == 0 || n > maxDetailedNodes {
 		return

@@ -69,7 +69,8 @@ func operationCommand() *urfave.Command {
 	}
 }
 
-// subjectFlags returns the flags that [subjectFilter] reads.
+// subjectFlags returns the flags that filter by subject: the database, volume or server
+// that an operation or backup applies to. [subjectFilter] reads them.
 func subjectFlags() []urfave.Flag {
 	return []urfave.Flag{
 		&urfave.StringFlag{Name: "type", Usage: "Filter by `TYPE`: database, volume or server"},

@@ -100,8 +100,8 @@ func changesToExistingServices(plan api.Plan) []api.Change {
 	})
 }
 
-// serviceNotes returns the consequences of a deploy that the action alone does
-// not convey.
+// serviceNotes returns the notes that follow a service's planned action, such as
+// "(job; brief downtime)", or "" if there are none.
 func serviceNotes(s api.ServicePlan) string {
 	var notes []string
 	if s.Job {
@@ -114,7 +114,7 @@ func serviceNotes(s api.ServicePlan) string {
 		notes = append(notes, "links to database "+name)
 	}
 	if s.StopFirstReason != "" {
-		notes = append(notes, "stops first because of "+s.StopFirstReason)
+		notes = append(notes, "stops before its replacement starts, because of "+s.StopFirstReason)
 	}
 	if s.RequestsWait {
 		notes = append(notes, "routed requests wait until it is ready")
@@ -146,7 +146,7 @@ func formatChanges(changes []api.Change) (lines []string) {
 		case c.Redacted || value == "{}":
 		case c.Old+c.New != "":
 			line += reasonSuffix(shortenDigest(value))
-		case c.Op == "change": // only uploads change without a value
+		case c.Op == "change": // only changes to uploaded files have no old or new value
 			line += ": contents changed"
 		}
 		lines = append(lines, line)

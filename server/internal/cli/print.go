@@ -118,8 +118,8 @@ func (inv *invocation) timestamp(t *time.Time) string {
 	return fmt.Sprintf("%s (%s)", t.UTC().Format(timestampLayout), inv.relativeTime(t))
 }
 
-// formatDuration rounds d down to one unit, or to hours and minutes below 10
-// hours.
+// formatDuration formats d in a single unit, rounded down, such as "45s" or "3d".
+// Between 1 and 10 hours it also includes the minutes, as in "2h30m".
 func formatDuration(d time.Duration) string {
 	const (
 		day  = 24 * time.Hour

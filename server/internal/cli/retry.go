@@ -62,8 +62,8 @@ func (inv *invocation) retry(ctx context.Context, send func() error) error {
 }
 
 // isOutage reports whether err means that a server or its database has failed and
-// should recover. A failure to connect counts only if the address is known to work,
-// because it is otherwise more likely to be a wrong address.
+// should recover. A failure to connect counts only if addressWorks is true, because
+// a mistyped URL is the more likely cause if the server has never responded.
 func isOutage(err error, addressWorks bool) bool {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Code == api.Unavailable || e.Code == api.IdempotencyKeyInUse

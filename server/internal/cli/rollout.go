@@ -171,8 +171,8 @@ func changeRollout[Req any](ctx context.Context, inv *invocation, e api.Endpoint
 	})
 }
 
-// pollRollout returns a rollout as soon as it stops running, or when the next
-// progress update is due.
+// pollRollout fetches a rollout with a long poll. The server responds as soon as the
+// rollout stops running, or after maxPollDelay so that the caller can report progress.
 func (inv *invocation) pollRollout(ctx context.Context, id string) (withRawJSON[api.Rollout], error) {
 	return call(ctx, inv, api.GetRollout, api.RolloutRequest{Rollout: id, Wait: longPollWait(time.Now())})
 }

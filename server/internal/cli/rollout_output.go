@@ -104,8 +104,8 @@ func (inv *invocation) reportRollout(ctx context.Context, r api.Rollout) {
 	}
 }
 
-// rolloutNodeNames names the first few nodes in a state. If the lookup fails,
-// it returns their number instead.
+// rolloutNodeNames returns the names of the first few nodes of r that are in the given
+// state. If the lookup fails, it returns a count, such as "3 nodes".
 func (inv *invocation) rolloutNodeNames(ctx context.Context, r api.Rollout, state api.RolloutNodeState) string {
 	page, err := call(ctx, inv, api.ListRolloutNodes, api.ListRolloutNodesRequest{
 		PageRequest: api.PageRequest{Limit: maxDetailedNodes}, Rollout: r.ID, State: state,
@@ -120,8 +120,8 @@ func (inv *invocation) rolloutNodeNames(ctx context.Context, r api.Rollout, stat
 	return formatNodes(names, r.Counts[state])
 }
 
-// printRolloutProblems prints the failures by cause and the nodes that the
-// rollout left out.
+// printRolloutProblems prints the failures, grouped by cause, and the nodes that
+// were not updated because they were offline or skipped.
 func (inv *invocation) printRolloutProblems(ctx context.Context, r api.Rollout) error {
 	var failures, leftOut []string
 	for _, g := range r.Failures {

@@ -51,8 +51,8 @@ database. Apps receive them as environment variables.`,
 				ArgsUsage: "NAME",
 				Flags: []urfave.Flag{&urfave.BoolFlag{
 					Name: "force",
-					Usage: "Remove the set even if apps use it; " +
-						"they keep running but must be updated before the next deploy",
+					Usage: "Remove the set even if apps use it; they keep running, but " +
+						"cannot be deployed again while they refer to the missing set",
 				}},
 				Action: apiAction(removeSecret),
 			},
@@ -328,7 +328,7 @@ func rekeySecrets(ctx context.Context, inv *invocation) error {
 	if err != nil {
 		return err
 	}
-	inv.infof("With PostgreSQL and --storage, the secret key file is unchanged. " +
-		"Otherwise back it up now, because older copies may no longer decrypt the database.")
+	inv.infof("Back up the server's secret key file now, because older copies may no longer decrypt the " +
+		"database. If the server uses PostgreSQL and --storage, the file was not changed.")
 	return inv.print(res, func() error { return inv.printf("re-encrypted all secrets with key %s", res.Value.ID) })
 }

@@ -147,8 +147,8 @@ func TestSecretListShowRemoveAndRekey(t *testing.T) {
 	}
 	code, out, errOut = f.run("secret rekey")
 	checkOutput(t, "secret rekey", code, out, errOut, 0, "re-encrypted all secrets with key k2\n",
-		"With PostgreSQL and --storage, the secret key file is unchanged. "+
-			"Otherwise back it up now, because older copies may no longer decrypt the database.\n")
+		"Back up the server's secret key file now, because older copies may no longer decrypt the "+
+			"database. If the server uses PostgreSQL and --storage, the file was not changed.\n")
 }
 
 func TestSecretSetReportsEffectOnApps(t *testing.T) {

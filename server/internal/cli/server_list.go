@@ -19,7 +19,8 @@ func serverListCommand() *urfave.Command {
 		row:          serverRow,
 		emptyMessage: "no servers",
 	}.command()
-	c.Category = cmdline.Standalone // an API client, so it does not inherit the flags of "beckon server"
+	// This command only calls the API, so it must not inherit the flags of "beckon server".
+	c.Category = cmdline.Standalone
 	return c
 }
 

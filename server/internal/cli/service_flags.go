@@ -53,8 +53,8 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		},
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
-			Usage: "Publish an app port on the node; `MAPPING` is [IP:]NODE_PORT:APP_PORT[/udp]. " +
-				"With only IP:NODE_PORT, the app port is the first --port that no earlier --publish has used. " +
+			Usage: "Publish an app port on the node; `MAPPING` is [IP:]NODE_PORT:APP_PORT[/udp] or IP:NODE_PORT. " +
+				"The second form publishes the first --port that is not published yet. " +
 				"Use \"\" to remove all mappings",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
@@ -111,7 +111,7 @@ func (inv *invocation) applyServiceFlags(s *api.Service) (err error) {
 }
 
 // commandArgs returns the app's command from --command or --arg. It rejects
-// shell syntax in --command, which is only split on spaces.
+// shell syntax in --command, because the value is split on spaces, not run by a shell.
 func (inv *invocation) commandArgs() ([]string, error) {
 	command := inv.String("command")
 	if command == "" {
@@ -171,9 +171,9 @@ func (inv *invocation) applyPortFlags(s *api.Service) (err error) {
 // loopback is the node address of a port that has no --publish.
 const loopback = "127.0.0.1"
 
-// publishPorts assigns node addresses to ports. An address that names no
-// container port applies to the first port that has no address yet. The ports
-// that are left over get a free port on the loopback address.
+// publishPorts applies addresses, the values of --publish, to the app's ports. An
+// address without an app port (IP:NODE_PORT) applies to the first port that is not
+// published yet. Any remaining ports get a free port on the node's loopback address.
 func publishPorts(ports []api.Port, addresses []string) (result []api.Port, err error) {
 	remaining := slices.Clone(ports)
 	for _, text := range addresses {

@@ -25,8 +25,8 @@ also opened in the default browser.`,
 	}
 }
 
-// signInURL matches the links that are safe to pass to the desktop. The server
-// must not be able to make it open a file or another application.
+// signInURL matches the links that are safe to pass to the [browserOpener] command. A
+// malicious server must not be able to make it open a file or another application.
 var signInURL = regexp.MustCompile(`^https?://[\w.:\[\]-]+` + api.SignInLinkPath + `#\w+$`)
 
 func openConsole(ctx context.Context, inv *invocation) error {

@@ -24,11 +24,14 @@ they reconnect; check with "beckon node show NODE".
 
 The --ingress* and --acme* options configure a node's reverse proxy. The --mesh* options
 configure its membership in the WireGuard mesh. These options apply to a single node,
-which must be at tier 3 (see below). To turn off a boolean option, add =false, as in
---ingress=false. To restore the default of any other, pass "" as its value. If the node is
-online, the command waits for it to apply the change, and fails if the proxy or the mesh
-is not ready. If you pass a --mesh* option, JSON output shows the node's mesh settings
-and status.
+which must be at tier 3 (see below).
+
+To turn off a boolean option, add =false, as in --ingress=false. To restore the default
+of any other proxy or mesh option, pass "" as its value.
+
+If the node is online, the command waits for it to apply a proxy or mesh change, and
+fails if the proxy or the mesh is not ready. If you pass a --mesh* option, JSON output
+shows the node's mesh settings and status.
 
 ` + cmdline.TierHelp,
 		ArgsUsage: "[NODE]",
@@ -40,8 +43,8 @@ and status.
 			},
 			&urfave.IntFlag{
 				Name: "tier",
-				Usage: "Reject commands that need a tier higher than `TIER` (0 to 3); the limit that " +
-					"the node set when it joined still applies",
+				Usage: "Reject commands that need a tier higher than `TIER` (0 to 3); you cannot " +
+					"raise a node above the --tier that it joined with",
 			},
 			cmdline.AllowEmpty(&urfave.StringFlag{
 				Name:  "log-level",

@@ -164,7 +164,8 @@ func printInstallCommand(inv *invocation, t api.CreatedJoinToken) error {
 		return err
 	}
 	if t.InstallCommand == "" {
-		inv.infof("It needs beckon-agent. For a command that also installs it, first run: beckon release add FILE")
+		inv.infof("The machine must already have beckon-agent. To get a command that also installs it, " +
+			"first run: beckon release add FILE")
 	} else {
 		inv.infof("")
 		inv.infof("Behind a proxy, append --proxy URL or set HTTPS_PROXY. If the machine already has the agent:")
@@ -202,6 +203,7 @@ func printHelmCommand(inv *invocation, t api.CreatedJoinToken) error {
 	return nil
 }
 
+// futureNodeName describes the node that the token will create, for use after "join as".
 func futureNodeName(inv *invocation, t api.CreatedJoinToken) string {
 	if replaced := inv.String("replaces"); replaced != "" && inv.String("name") == "" {
 		return "the replacement for " + replaced // t.Node is only a placeholder

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// initialWait is how long the server may hold the first request. Quick
-	// operations finish within it, and slower ones soon start to show progress.
+	// initialWait is how long the server may wait for an operation's result before it
+	// responds to the request that starts it. It is long enough for quick operations
+	// to finish, and short enough that slower ones soon start to show progress.
 	initialWait = 3 * time.Second
 
 	initialRetryDelay = 250 * time.Millisecond
@@ -62,7 +63,7 @@ func (inv *invocation) optionalWaitLimit(flag string) (waitLimit, error) {
 	return waitLimit{wait, time.Now().Add(wait)}, nil
 }
 
-// firstRequestWait returns how long the server may hold the first request.
+// firstRequestWait returns [initialWait], or the timeout if that is shorter.
 func (limit waitLimit) firstRequestWait() time.Duration { return min(limit.timeout, initialWait) }
 
 // timeoutError returns the error for an operation that is unfinished after the
@@ -112,8 +113,9 @@ func (inv *invocation) poll(
 }
 
 // longPollWait returns how long the server may hold a long-poll request. start is
-// when the current iteration of [invocation.poll] began. It returns 0 once a
-// progress update is due.
+// when the current iteration of [invocation.poll] began. It returns 0 once the
+// iteration has lasted maxPollDelay, so that a series of requests does not delay the
+// next progress update.
 func longPollWait(start time.Time) api.Wait {
 	if time.Since(start) >= maxPollDelay {
 		return 0
@@ -121,7 +123,8 @@ func longPollWait(start time.Time) api.Wait {
 	return api.Wait(maxPollDelay / time.Second)
 }
 
-// withInterruptHint warns that an interrupted request may have taken effect.
+// withInterruptHint returns err. If ctx was canceled, it adds a hint that the request
+// may still have taken effect, and that statusCmd shows whether it did.
 func withInterruptHint(ctx context.Context, err error, statusCmd string) error {
 	if ctx.Err() == nil {
 		return err
@@ -143,7 +146,8 @@ func isTransient(err error) bool {
 	return !pinMismatch
 }
 
-// reportIfChanged prints line if key has changed since the last call for subject.
+// reportIfChanged prints the progress message "subject: line", unless key is the same
+// as in the last call for that subject. key identifies the state that line describes.
 func (inv *invocation) reportIfChanged(subject, key, line string) {
 	if inv.lastProgress[subject] != key {
 		inv.lastProgress[subject] = key

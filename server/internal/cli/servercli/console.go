@@ -44,8 +44,8 @@ func consoleFlags() []urfave.Flag {
 		},
 		&urfave.StringSliceFlag{
 			Name: "oidc-grant",
-			Usage: "Grant SCOPE to users whose --oidc-claim contains VALUE, given as `VALUE=SCOPE`; " +
-				"other users are denied",
+			Usage: "Grant a Beckon scope, such as admin, to users whose --oidc-claim contains VALUE, " +
+				"given as `VALUE=SCOPE`; other users are denied",
 		},
 		&urfave.StringSliceFlag{
 			Name:  "oidc-extra-scope",
