@@ -31,7 +31,7 @@ func TestAppLimitedTokenOnEveryRoute(t *testing.T) {
 			decode(t, 201, new(api.DeployAppResponse))
 		s.asAdmin("POST", "/api/v1/apps/payroll/deployments", deployBodyWithRoute("payroll", "node-1")).
 			decode(t, 201, &other)
-		s.send(s.client(true, agent), "POST", s.agentURL+api.PostReport.Path,
+		s.send(s.client(http2, agent), "POST", s.agentURL+api.PostReport.Path,
 			`{"volumes": [{"app": "shop", "key": "data"}, {"app": "payroll", "key": "data"}]}`,
 			http.Header{api.HeaderProtocol: {"1"}, api.HeaderAgentSession: {"e1.1.r1"}}).decode(t, 200, &struct{}{})
 		s.pushImage("shop/web")

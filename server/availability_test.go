@@ -54,7 +54,7 @@ func startStoppableServer(t *testing.T, cfg Config) (s *testServer, signal func(
 // awaitReadiness waits until /readyz returns status on both listeners.
 func (s *testServer) awaitReadiness(status int) {
 	s.t.Helper()
-	client := s.client(false, nil)
+	client := s.client(http1, nil)
 	wait.For(s.t, "readiness", func() error {
 		for _, url := range []string{s.agentURL, s.operatorURL} {
 			if got := s.send(client, "GET", url+api.Readyz.Path, "", nil); got.StatusCode != status {
@@ -96,7 +96,7 @@ func TestDrainingServerFinishesRequests(t *testing.T) {
 	defer wg.Wait()
 	wg.Go(func() {
 		<-a.stopping
-		time.Sleep(shutdownTimeout + time.Second) // longer than a single server would wait
+		time.Sleep(shutdownTimeout + time.Second) // longer than a server waits if no other is online
 		io.WriteString(bodyWriter, "{}")
 		bodyWriter.Close()
 	})
@@ -117,7 +117,7 @@ func TestDatabaseOutagesCauseOnly503(t *testing.T) {
 	proxy := storetest.NewProxy(t, storetest.MigratedPostgres(t))
 	s := startServer(t, Config{Database: proxy.URL})
 	_, certificate := s.join("web")
-	node := s.client(true, certificate)
+	node := s.client(http2, certificate)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, stop := context.WithCancel(t.Context())
@@ -184,7 +184,7 @@ func TestCommandsDoNotExpireDuringDatabaseOutage(t *testing.T) {
 		if err := s.svc.Commands.Expire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return s.send(s.client(true, certificate), "POST", s.agentURL+"/agent/v1/commands/"+id+"/ack",
+		return s.send(s.client(http2, certificate), "POST", s.agentURL+"/agent/v1/commands/"+id+"/ack",
 			`{"capabilities": ["`+strings.Join(api.Capabilities(), `", "`)+`"]}`, http.Header{"X-Agent-Session": {"e1.1.r1"}})
 	}
 	ack(acked.ID).decode(t, 200, &api.AckResponse{})

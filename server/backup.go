@@ -25,7 +25,7 @@ func Backup(ctx context.Context, cfg Config, w io.Writer, passphrase string) (m 
 	}
 	fileStorage, err := cfg.openStorage()
 	if err == nil {
-		err = fileStorage.Verify(ctx, st) // otherwise the backup would lack all uploads
+		err = fileStorage.Verify(ctx, st) // with the wrong storage, the backup would lack all uploads
 	}
 	if err == nil {
 		m, err = backupSource(cfg, st, fileStorage).Write(ctx, w, passphrase)

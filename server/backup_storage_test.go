@@ -156,7 +156,7 @@ func TestRecoveryFromS3(t *testing.T) {
 	testRecovery(t, from, to)
 
 	s3.Stop()
-	s := openIdle(t, to) // an outage does not prevent the start
+	s := openIdle(t, to) // the server starts even though S3 is down
 	defer s.Close()
 	_, err := s.svc.ServerBackups.Write(t.Context(), api.Backup{ID: "bkp_3"}, passphrase)
 	servertest.WantCode(t, "backup during an outage", err, api.Unavailable)

@@ -164,7 +164,9 @@ func (r *canaryReader) fetch(method, target, body string, header http.Header) st
 	data, _ := io.ReadAll(resp.Body) // reading a stream ends with an error
 	r.seen.Write(data)
 	for _, secret := range r.forbidden {
-		// An error may quote the request. Base64 is compared without its last, partial group.
+		// An error response may repeat a value from the request URL, which is not a
+		// leak. To find the secret in base64, encode only its complete 3-byte groups,
+		// because the encoding of the rest depends on the bytes that follow.
 		encoded := base64.StdEncoding.EncodeToString([]byte(secret[:len(secret)/3*3]))
 		quoted := strings.Contains(target, secret) && resp.StatusCode >= 400
 		if !quoted && bytes.Contains(data, []byte(secret)) || bytes.Contains(data, []byte(encoded)) {

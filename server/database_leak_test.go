@@ -105,7 +105,7 @@ func hashOf(text string) string {
 func TestResponsesDoNotEchoSecrets(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
-	// None of these can occur by chance in an ID or a timestamp.
+	// These secret values cannot occur by chance in an ID or a timestamp.
 	const canary, number, escape = "canary", "7731904462518", "u7731"
 	secrets := regexp.MustCompile(canary + "|" + number + "|" + escape)
 	wantNoSecret := func(what string, r response, status int) {

@@ -66,7 +66,7 @@ func TestSecondServerOnSameDatabaseIsRejected(t *testing.T) {
 		if _, err := New(t.Context(), second); !errors.Is(err, store.ErrLocked) {
 			t.Errorf("New() = %v, want ErrLocked", err)
 		}
-		// Maintenance commands do not need the lock.
+		// Backup and CreateAdminToken work while a server holds the database lock.
 		createBackup(t, first.cfg, "")
 		if _, err := CreateAdminToken(t.Context(), first.cfg); err != nil {
 			t.Errorf("CreateAdminToken() = %v, want nil", err)

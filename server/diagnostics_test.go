@@ -16,7 +16,7 @@ func TestDiagnosticsEndpoints(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	id, certificate := s.join("web-1")
-	node := s.client(true, certificate)
+	node := s.client(http2, certificate)
 	s.asAdmin("GET", "/api/v1/nodes/"+id+"/diagnosis", "").wantError(t, "no diagnosis yet", api.NotFound)
 	url := s.agentURL + "/agent/v1/diagnosis"
 	for _, body := range []string{
@@ -26,7 +26,8 @@ func TestDiagnosticsEndpoints(t *testing.T) {
 	} {
 		s.send(node, "POST", url, body, nil).wantError(t, body[:30], api.Invalid)
 	}
-	// Invalid command output is ignored. Storing it would panic on the nil transaction.
+	// Invalid command output must be ignored. The transaction is nil, so an attempt to
+	// store the output would panic.
 	for _, output := range []string{`{"findings": [{"check": "dns", "status": "\u001b[2J"}]}`, `[]`} {
 		err := (command.DiagnosticsObserver{}).CommandChanged(nil, command.Command{NodeID: id},
 			api.Succeeded, &api.Result{Output: json.RawMessage(output)})

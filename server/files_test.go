@@ -118,13 +118,13 @@ func deployFile(
 	s.asAdmin("PUT", "/api/v1/apps/shop",
 		`{"archive": {"file_id": "`+file.ID+`"}, "command": ["x"], "node": "web"}`).decode(t, 201, &api.App{})
 	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{}`).decode(t, 201, &api.DeployAppResponse{})
-	node := s.client(true, certificate)
+	node := s.client(http2, certificate)
 	node.Transport = contract.New(t).Wrap(node.Transport)
 	_, other := s.join("other")
-	s.send(s.client(true, other), "GET", s.agentURL+pathWithID(api.GetFile, file.ID), "", nil).
+	s.send(s.client(http2, other), "GET", s.agentURL+pathWithID(api.GetFile, file.ID), "", nil).
 		wantError(t, "another node", api.NotFound)
 	s.send(node, "GET", s.agentURL+pathWithID(api.HeadFile, "file_1"), "", nil).wantError(t, "no file", api.NotFound)
-	plain := s.client(true, certificate)
+	plain := s.client(http2, certificate)
 	return func(method string, header ...string) response {
 		client := node
 		if method == "POST" { // not in the OpenAPI document, so skip contract validation

@@ -81,9 +81,17 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
+// httpVersion is the major version of HTTP that a test client uses.
+type httpVersion int
+
+const (
+	http1 httpVersion = 1
+	http2 httpVersion = 2
+)
+
 // client returns an HTTP/1.1 or HTTP/2 client for the agent API. The
 // certificate may be nil.
-func (s *testServer) client(http2 bool, certificate *tls.Certificate) *http.Client {
+func (s *testServer) client(version httpVersion, certificate *tls.Certificate) *http.Client {
 	s.t.Helper()
 	roots := x509.NewCertPool()
 	roots.AddCert(s.authority.CAs()[0])
@@ -91,7 +99,9 @@ func (s *testServer) client(http2 bool, certificate *tls.Certificate) *http.Clie
 	if certificate != nil {
 		tlsConfig.Certificates = []tls.Certificate{*certificate}
 	}
-	transport := &http.Transport{TLSClientConfig: tlsConfig, ForceAttemptHTTP2: http2, DisableCompression: true}
+	transport := &http.Transport{
+		TLSClientConfig: tlsConfig, ForceAttemptHTTP2: version == http2, DisableCompression: true,
+	}
 	s.t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
@@ -123,7 +133,7 @@ func (s *testServer) joinWithRequest(req api.JoinRequest) (id string, certificat
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	got := s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join", string(body), nil)
+	got := s.send(s.client(http2, nil), "POST", s.agentURL+"/agent/v1/join", string(body), nil)
 	if got.StatusCode == http.StatusUnauthorized {
 		return "", nil
 	}

@@ -27,7 +27,7 @@ func TestInventoryOverHTTP(t *testing.T) {
 	s.asAdmin("POST", api.CreateJoinToken.Path, `{"name": "prod", "auto_approve": true, "kubernetes": {}}`).
 		decode(t, 201, &token)
 	_, certificate := s.joinWithRequest(api.JoinRequest{Token: token.Token, Kind: api.NodeKindKubernetes, Tier: new(2)})
-	client := s.client(true, certificate)
+	client := s.client(http2, certificate)
 	var snapshot api.BeginSnapshotResponse
 	send := func(e api.AnyEndpoint, body string) response {
 		d := e.Describe()
@@ -62,8 +62,9 @@ func TestInventoryOverHTTP(t *testing.T) {
 	}
 }
 
-// After a server restore, inventory collection stops until the fleet is resumed,
-// because an operator may have narrowed a cluster's scope since the backup.
+// After a server restore, inventory collection stops until `beckon fleet resume`,
+// because an operator may have restricted what a cluster's agent collects since the
+// backup.
 func TestRestoreStopsCollectionUntilResumed(t *testing.T) {
 	t.Parallel()
 	original := startServer(t, Config{})

@@ -43,7 +43,7 @@ func (s *Server) runServerJobs(ctx context.Context) {
 		{"update the heartbeat interval", s.cfg.Intervals.Sweep, s.svc.Presence.UpdateInterval},
 		{"compare servers", 15 * time.Second, s.svc.Membership.LogWarnings},
 		{"log overload", s.cfg.Intervals.Sweep, admission.NewMonitor(s.svc.Limiters, s.cfg.Log).Check},
-		// A log lease is a time-limited request to send logs.
+		// A log lease is a time-limited request for an agent to send logs.
 		{"sweep log leases", s.cfg.Intervals.Sweep, s.svc.Logs.Sweep},
 		{"checkpoint audit log", time.Second, s.svc.Audit.Checkpoint},
 		{"flush audit rejection counts", audit.TickInterval, s.svc.Audit.Tick},

@@ -20,8 +20,8 @@ func openKeys(ctx context.Context, cfg Config, st *store.Store) (*vault.Vault, *
 		if empty, err = vault.IsEmpty(tx); err != nil {
 			return err
 		}
-		// A database can be in use without any operator token, because operators can
-		// sign in with OpenID Connect.
+		// Checking for operator tokens is not enough to detect a database in use,
+		// because operators can sign in with OpenID Connect instead.
 		return tx.QueryRow(`
 			SELECT EXISTS (SELECT 1 FROM operator_tokens) OR EXISTS (SELECT 1 FROM nodes)
 				OR EXISTS (SELECT 1 FROM audit)`).Scan(&used)

@@ -112,13 +112,13 @@ func TestCARotationAppliesToAllServers(t *testing.T) {
 	b.token = a.token
 	_, oldCertificate := a.join("old")
 	getConfig := func(c *http.Client) response { return b.send(c, "GET", b.agentURL+api.GetConfig.Path, "", nil) }
-	oldConnection := b.client(true, oldCertificate)
+	oldConnection := b.client(http2, oldCertificate)
 	getConfig(oldConnection).decode(t, 200, &api.Envelope{})
 
 	var ca api.CA
 	a.asAdmin("POST", "/api/v1/ca/stage", `{}`).decode(t, 200, &ca)
 	_, newCertificate := a.join("new")
-	getConfig(a.client(true, newCertificate)).decode(t, 200, &api.Envelope{}) // trusts only the new CA
+	getConfig(a.client(http2, newCertificate)).decode(t, 200, &api.Envelope{}) // trusts only the new CA
 	file, err := os.ReadFile(filepath.Join(cfgB.DataDir, "ca.crt"))
 	if string(file) != seal.EncodeCertificate(a.authority.CAs()[0]) {
 		t.Errorf("the other server's ca.crt is not the new CA (error: %v)", err)
@@ -129,7 +129,7 @@ func TestCARotationAppliesToAllServers(t *testing.T) {
 		t.Errorf("request with a certificate from the retired CA = %d %s, want 401", got.StatusCode, got.body)
 	}
 	var config api.Envelope
-	if getConfig(a.client(true, newCertificate)).decode(t, 200, &config); config.Key != a.Signer().ID {
+	if getConfig(a.client(http2, newCertificate)).decode(t, 200, &config); config.Key != a.Signer().ID {
 		t.Errorf("the other server signs with key %s, want %s", config.Key, a.Signer().ID)
 	}
 

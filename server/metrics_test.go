@@ -118,7 +118,7 @@ func (s *testServer) populateFleet() {
 			s.t.Fatalf("status = %d, want 200: %s", got.StatusCode, got.body)
 		}
 	}
-	heartbeat(s.client(false, certificate), `,
+	heartbeat(s.client(http1, certificate), `,
 		"transport_status": {"transport": "long_poll", "reason": "canary-reason", "since": "2026-12-17T09:00:00Z"},
 		"clock_skew_s": 60,
 		"metrics": {
@@ -135,7 +135,7 @@ func (s *testServer) populateFleet() {
 				{"service": "canary", "replica": 1, `+usage+`}
 			]
 		}`)
-	s.send(s.client(false, certificate), "POST", s.agentURL+api.PostIngressReport.Path, `{
+	s.send(s.client(http1, certificate), "POST", s.agentURL+api.PostIngressReport.Path, `{
 		"settings": {"enabled": true},
 		"health": {"ready": true, "reason": "Serving"},
 		"routes": [{"app": "shop", "host": "shop.test", "path": "/", "state": "active"}],
@@ -146,10 +146,10 @@ func (s *testServer) populateFleet() {
 	_, otherCertificate := s.join("odd")
 	do("PUT", "/api/v1/nodes/web/mesh", `{"enabled": true, "gateway": true}`, 200)
 	do("PUT", "/api/v1/nodes/odd/mesh", `{"enabled": true}`, 200)
-	s.send(s.client(false, certificate), "POST", s.agentURL+api.PostMeshReport.Path, `{
+	s.send(s.client(http1, certificate), "POST", s.agentURL+api.PostMeshReport.Path, `{
 		"settings": {"enabled": true, "gateway": true},
 		"health": {"ready": true}}`, nil).decode(s.t, 200, &struct{}{})
-	heartbeat(s.client(false, otherCertificate), `, "transport_status": {"transport": "canary-transport"}`)
+	heartbeat(s.client(http1, otherCertificate), `, "transport_status": {"transport": "canary-transport"}`)
 	do("POST", "/api/v1/join-tokens", `{"name": "new"}`, 201)
 	s.addCluster("prod")
 	s.send(http.DefaultClient, "GET", s.operatorURL+"/canary-path", "", nil)

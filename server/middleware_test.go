@@ -25,8 +25,8 @@ func TestAgentAPICommonHeaders(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	_, certificate := s.join("web")
-	for _, http2 := range []bool{false, true} {
-		node, anonymous := s.client(http2, certificate), s.client(http2, nil)
+	for _, version := range []httpVersion{http1, http2} {
+		node, anonymous := s.client(version, certificate), s.client(version, nil)
 		var bomb bytes.Buffer
 		z := gzip.NewWriter(&bomb)
 		z.Write(make([]byte, 4<<20))
@@ -55,7 +55,7 @@ func TestAgentAPICommonHeaders(t *testing.T) {
 			{node, "POST", "/agent/v1/heartbeat", heartbeatJSON, http.Header{"X-Protocol": {"99"}}, 426},
 		} {
 			got := s.send(tt.client, tt.method, s.agentURL+tt.path, tt.body, tt.header)
-			if got.StatusCode != tt.want || (got.ProtoMajor == 2) != http2 {
+			if got.StatusCode != tt.want || (got.ProtoMajor == 2) != (version == http2) {
 				t.Errorf("%s %s: want %d, got %d over %s: %s", tt.method, tt.path, tt.want, got.StatusCode, got.Proto, got.body)
 			}
 			if challenge := got.Header.Get("WWW-Authenticate"); (challenge != "") != (tt.want == 401) {
@@ -125,7 +125,7 @@ func TestUpgradeRequired(t *testing.T) {
 	s := startServer(t, Config{Protocol: api.ProtocolRange{Min: 2, Max: 3}})
 	var token api.CreatedJoinToken
 	s.asAdmin("POST", "/api/v1/join-tokens", `{"name": "web"}`).decode(t, 201, &token)
-	for _, http2 := range []bool{false, true} {
+	for _, version := range []httpVersion{http1, http2} {
 		for protocol, side := range map[string]string{
 			"": "agent", "0": "agent", "1": "agent", "4": "control-plane", "2147483647": "control-plane",
 		} {
@@ -133,7 +133,7 @@ func TestUpgradeRequired(t *testing.T) {
 			if protocol != "" {
 				header.Set("X-Protocol", protocol)
 			}
-			got := s.send(s.client(http2, nil), "POST", s.agentURL+"/agent/v1/join",
+			got := s.send(s.client(version, nil), "POST", s.agentURL+"/agent/v1/join",
 				`{"token": "`+token.Token+`", "csr": "x"}`, header)
 			got.wantError(t, "protocol "+protocol, api.UpgradeRequired)
 			var body map[string]any
@@ -149,9 +149,10 @@ func TestUpgradeRequired(t *testing.T) {
 				body["error"] == "" || body["error"] != body["detail"] {
 				t.Errorf("protocol %q: wrong version details in %s", protocol, got.body)
 			}
-			// HTTP/2 forbids both headers.
+			// HTTP/2 forbids the Upgrade and Connection headers.
 			upgrade, connection := got.Header.Get("Upgrade"), got.Header.Get("Connection")
-			if http2 && upgrade+connection != "" || !http2 && (upgrade != "beckon/3" || connection != "Upgrade") {
+			if version == http2 && upgrade+connection != "" ||
+				version == http1 && (upgrade != "beckon/3" || connection != "Upgrade") {
 				t.Errorf("%s: Upgrade = %q, Connection = %q; want them only with HTTP/1.1", got.Proto, upgrade, connection)
 			}
 			if got.Header.Get(api.HeaderProtocolMin) != "2" || got.Header.Get(api.HeaderProtocolMax) != "3" {
@@ -173,7 +174,7 @@ func TestAgentMiddlewareOrder(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	id, certificate := s.join("web")
-	node, anonymous := s.client(true, certificate), s.client(true, nil)
+	node, anonymous := s.client(http2, certificate), s.client(http2, nil)
 	withProtocol := func(protocol string) http.Header { return http.Header{"X-Protocol": {protocol}} }
 	for _, protocol := range []string{"0", "1", "99", "2147483647"} {
 		got := s.send(anonymous, "GET", s.agentURL+"/agent/v1/trust?nonce=n", "", withProtocol(protocol))
@@ -209,11 +210,11 @@ func TestUnapprovedNodeIsRestricted(t *testing.T) {
 	var token api.CreatedJoinToken
 	s.asAdmin("POST", "/api/v1/join-tokens", `{}`).decode(t, 201, &token)
 	_, certificate := s.joinWithToken(token.Token)
-	node, allowed := s.client(true, certificate), 0
+	node, allowed := s.client(http2, certificate), 0
 	for _, endpoint := range api.AgentEndpoints {
 		d := endpoint.Describe()
-		// HEAD has no error body, the stream never returns, and Leave is tested
-		// last.
+		// Skip HEAD, whose errors have no body, and the stream, which never returns.
+		// Leave revokes the node, so it is tested last.
 		if d.Public || d.Method == "HEAD" || d.Path == api.Stream.Path || d.Path == api.Leave.Path {
 			continue
 		}
@@ -243,7 +244,7 @@ func TestAgentHeaderValidation(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	_, certificate := s.join("web")
-	node := s.client(true, certificate)
+	node := s.client(http2, certificate)
 	for name, values := range map[string][]string{
 		"X-Protocol":      {"one", "1.0", "-1", "1 2", "0x1", "99999999999999999999"},
 		"X-Agent-Version": {strings.Repeat("1", 65), "1.0 beta", "1.0\xff", "vérsion"},
@@ -272,7 +273,7 @@ func TestAgentHeaderValidation(t *testing.T) {
 		}
 	}
 	// Certificates forwarded in headers must not authenticate a node.
-	anonymous := s.client(true, nil)
+	anonymous := s.client(http2, nil)
 	for _, name := range []string{"X-Forwarded-Client-Cert", "X-Ssl-Cert", "Client-Cert"} {
 		header := http.Header{name: {":MIIB:"}}
 		s.send(anonymous, "POST", s.agentURL+"/agent/v1/heartbeat", heartbeatJSON, header).
@@ -287,7 +288,7 @@ func TestCertificateExpiresOnOpenConnection(t *testing.T) {
 	var skew atomic.Int64
 	s := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }})
 	_, certificate := s.join("web")
-	node := s.client(true, certificate)
+	node := s.client(http2, certificate)
 	heartbeat := func() response { return s.send(node, "POST", s.agentURL+"/agent/v1/heartbeat", heartbeatJSON, nil) }
 	renew := func() response { return s.send(node, "POST", s.agentURL+"/agent/v1/renew", `{"csr": "x"}`, nil) }
 	if got := heartbeat(); got.StatusCode != 200 {

@@ -24,10 +24,10 @@ func TestRequestsAcrossServers(t *testing.T) {
 	_, certificate := a.join("web")
 
 	request := a.sign(certificate, "GET", "/agent/v1/cursors", "")
-	if got, _ := a.sendCaptured(a.client(true, nil), request); got.StatusCode != http.StatusOK {
+	if got, _ := a.sendAndVerifySignature(a.client(http2, nil), request); got.StatusCode != http.StatusOK {
 		t.Errorf("signed request = %d %s, want 200", got.StatusCode, got.body)
 	}
-	replay, _ := b.sendCaptured(b.client(true, nil), request)
+	replay, _ := b.sendAndVerifySignature(b.client(http2, nil), request)
 	replay.wantError(t, "replay on the other server", api.Replayed)
 
 	checkRetryDuringWait(a, b, "/api/v1/commands", stopWebBody)

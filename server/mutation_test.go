@@ -53,9 +53,10 @@ type mutationChecker struct {
 	covered map[string]bool // routes checked so far, as "METHOD PATH"
 }
 
-// requireResponseInCommit fails requests that commit an idempotency key without a
-// response, which a crash could then lose. It relies on the audit entry being the last
-// write of the transaction, and needs SQLite.
+// requireResponseInCommit installs a SQLite trigger that fails any request that commits
+// an idempotency key without its response. If the response were stored later, a crash
+// could lose it. The trigger relies on the audit entry being the last write of the
+// transaction.
 func (m *mutationChecker) requireResponseInCommit() {
 	execSQL(m.t, m.store, `
 		CREATE TRIGGER require_response BEFORE INSERT ON audit
@@ -123,13 +124,13 @@ func (m *mutationChecker) checkEnrollmentRoutes() {
 		m.t.Fatal(err)
 	}
 	m.wantAudited("POST "+api.Join.Path, func() response {
-		return m.send(m.client(false, nil), "POST", m.agentURL+api.Join.Path, string(body), nil)
+		return m.send(m.client(http1, nil), "POST", m.agentURL+api.Join.Path, string(body), nil)
 	})
 	m.checkRoute("POST", "/nodes/{node}/approve", "db", fmt.Sprintf(`{"code": %q}`, code))
 
 	_, certificate := m.join("leaving")
 	m.wantAudited("POST "+api.Leave.Path, func() response {
-		return m.send(m.client(false, certificate), "POST", m.agentURL+api.Leave.Path, `{}`, nil)
+		return m.send(m.client(http1, certificate), "POST", m.agentURL+api.Leave.Path, `{}`, nil)
 	})
 }
 

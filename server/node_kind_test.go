@@ -35,9 +35,9 @@ func (s *testServer) connectCluster() *http.Client {
 		s.t.Fatal(err)
 	}
 	var joined api.JoinResponse
-	s.send(s.client(true, nil), "POST", s.agentURL+api.Join.Path, string(body), nil).decode(s.t, 201, &joined)
+	s.send(s.client(http2, nil), "POST", s.agentURL+api.Join.Path, string(body), nil).decode(s.t, 201, &joined)
 	block, _ := pem.Decode([]byte(joined.Certificate))
-	return s.client(true, &tls.Certificate{Certificate: [][]byte{block.Bytes}, PrivateKey: key})
+	return s.client(http2, &tls.Certificate{Certificate: [][]byte{block.Bytes}, PrivateKey: key})
 }
 
 func TestAgentEndpointsAreLimitedByKind(t *testing.T) {
@@ -45,7 +45,7 @@ func TestAgentEndpointsAreLimitedByKind(t *testing.T) {
 	s := startServer(t, Config{})
 	_, certificate := s.join("web")
 	clients := map[api.NodeKind]*http.Client{
-		api.NodeKindMachine: s.client(true, certificate), api.NodeKindKubernetes: s.connectCluster(),
+		api.NodeKindMachine: s.client(http2, certificate), api.NodeKindKubernetes: s.connectCluster(),
 	}
 	shared := []string{
 		api.Renew.Path, api.Leave.Path, api.Heartbeat.Path, api.GetCursors.Path, api.Stream.Path, api.GetConfig.Path,

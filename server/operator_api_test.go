@@ -220,7 +220,7 @@ func TestReadTokenCannotWriteOrSeeSecrets(t *testing.T) {
 	s := startServer(t, Config{Intervals: Intervals{Sweep: time.Hour, Flush: time.Hour}})
 	_, certificate := s.join("web")
 	var posted api.DiagnosisResponse
-	s.send(s.client(true, certificate), "POST", s.agentURL+"/agent/v1/diagnosis", `{"findings": []}`, nil).
+	s.send(s.client(http2, certificate), "POST", s.agentURL+"/agent/v1/diagnosis", `{"findings": []}`, nil).
 		decode(t, 200, &posted)
 	create := func(method, target, body string) (res struct{ ID, Token string }) {
 		s.asAdmin(method, target, body).decode(t, 201, &res)

@@ -42,7 +42,7 @@ func flood(t *testing.T, l *admission.Limiter, client string) (stop func()) {
 	}
 }
 
-func (r response) wantShed(t *testing.T, what string) {
+func (r response) wantOverloaded(t *testing.T, what string) {
 	t.Helper()
 	r.wantError(t, what, api.Overloaded)
 	if seconds, err := strconv.Atoi(r.Header.Get("Retry-After")); err != nil || seconds < 1 {
@@ -59,7 +59,7 @@ func TestOverloadShedsOnlyTheFloodingClient(t *testing.T) {
 	limiters := s.svc.Limiters
 	id, certificate := s.join("noisy")
 	_, otherCertificate := s.join("quiet")
-	noisy, quiet := s.client(true, certificate), s.client(true, otherCertificate)
+	noisy, quiet := s.client(http2, certificate), s.client(http2, otherCertificate)
 	const body = `{"cpu_cores": 1, "mem_bytes": 1, "disk_bytes": 1}`
 	heartbeat := func(c *http.Client) response { return s.send(c, "POST", s.agentURL+api.Heartbeat.Path, body, nil) }
 	get := func(path, token string) response {
@@ -72,13 +72,14 @@ func TestOverloadShedsOnlyTheFloodingClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	stop := flood(t, &limiters.Heartbeat, id)
-	got, signed := s.sendCaptured(s.client(true, nil), s.sign(certificate, "POST", api.Heartbeat.Path, body))
-	if got.wantShed(t, "signed heartbeat"); !signed {
+	got, signed := s.sendAndVerifySignature(s.client(http2, nil),
+		s.sign(certificate, "POST", api.Heartbeat.Path, body))
+	if got.wantOverloaded(t, "signed heartbeat"); !signed {
 		t.Error("the response to a shed request is not signed")
 	}
 	for range 2 {
 		clockOffset.Add(int64(20 * time.Second))
-		heartbeat(noisy).wantShed(t, "heartbeat of the flooding node")
+		heartbeat(noisy).wantOverloaded(t, "heartbeat of the flooding node")
 		heartbeat(quiet).decode(t, 200, new(any))
 	}
 	var status api.Status
@@ -94,14 +95,14 @@ func TestOverloadShedsOnlyTheFloodingClient(t *testing.T) {
 	s.asAdmin("POST", api.CreateOperatorToken.Path, `{"name": "ci", "scope": "read"}`).decode(t, 201, &token)
 	get(api.GetStatus.Path, token.Token).decode(t, 200, new(any))
 	stop = flood(t, &limiters.Operator, token.ID)
-	get(api.GetStatus.Path, token.Token).wantShed(t, "flooding token")
+	get(api.GetStatus.Path, token.Token).wantOverloaded(t, "flooding token")
 	get(api.GetStatus.Path, s.token).decode(t, 200, new(any))
 	stop()
 
 	// Anonymous requests flood the server from an address that valid clients also use.
 	stop = flood(t, &limiters.Anonymous, "127.0.0.1")
-	get(api.GetStatus.Path, "bkn_op_guess").wantShed(t, "invalid token")
-	s.send(s.client(true, nil), "POST", s.agentURL+api.Join.Path, "{}", nil).wantShed(t, "join")
+	get(api.GetStatus.Path, "bkn_op_guess").wantOverloaded(t, "invalid token")
+	s.send(s.client(http2, nil), "POST", s.agentURL+api.Join.Path, "{}", nil).wantOverloaded(t, "join")
 	for _, path := range []string{api.Healthz.Path, api.Readyz.Path} {
 		get(path, "").decode(t, 200, new(any))
 	}
@@ -136,11 +137,14 @@ func TestEveryKindOfClientIsThrottled(t *testing.T) {
 		client      *http.Client
 		method, url string
 	}{
-		{"heartbeat", &limiters.Heartbeat, id, s.client(true, certificate), "POST", s.agentURL + api.Heartbeat.Path},
-		{"stream", &limiters.Agent, id, s.client(true, certificate), "GET", s.agentURL + api.Stream.Path},
-		{"revoked", &limiters.Agent, revokedID, s.client(true, revokedCertificate), "GET", s.agentURL + api.Stream.Path},
+		{"heartbeat", &limiters.Heartbeat, id, s.client(http2, certificate), "POST", s.agentURL + api.Heartbeat.Path},
+		{"stream", &limiters.Agent, id, s.client(http2, certificate), "GET", s.agentURL + api.Stream.Path},
+		{
+			"revoked", &limiters.Agent, revokedID, s.client(http2, revokedCertificate),
+			"GET", s.agentURL + api.Stream.Path,
+		},
 		{"token", &limiters.Operator, token.ID, http.DefaultClient, "GET", s.operatorURL + api.GetStatus.Path},
-		{"join", &limiters.Anonymous, "127.0.0.1", s.client(true, nil), "POST", s.agentURL + api.Join.Path},
+		{"join", &limiters.Anonymous, "127.0.0.1", s.client(http2, nil), "POST", s.agentURL + api.Join.Path},
 		{"registry", &limiters.Anonymous, "127.0.0.1", http.DefaultClient, "GET", s.operatorURL + "/v2/"},
 	} {
 		for range admission.ClientBurst + admission.ClientRate*int(admission.MaxWait.Seconds()) {

@@ -51,13 +51,15 @@ type routeCaller struct {
 	name   string
 	client *http.Client
 	token  string
-	// sections lists the sections whose routes it may call, besides the public ones.
+	// sections lists the sections of permissions.txt whose routes the client may call,
+	// in addition to the public routes.
 	sections []string
 	denial   api.Code // the error for all other routes
 }
 
-// check calls a route with an invalid body, which must be rejected only after the
-// caller has been authorized.
+// check calls a route and checks that c is allowed or denied according to the route's
+// section. It sends an invalid body, which the server must reject only after it has
+// authorized the caller.
 func (c routeCaller) check(t *testing.T, baseURL, route, section string) {
 	method, pattern, _ := strings.Cut(route, " ")
 	path := strings.Replace(pathParam.ReplaceAllString(pattern, "shop"), "*", "shop/manifests/1", 1)
@@ -119,10 +121,10 @@ func (s *testServer) agentCallers() []routeCaller {
 	s.asAdmin("POST", api.CreateJoinToken.Path, `{"name": "unapproved"}`).decode(s.t, 201, &token)
 	_, unapproved := s.joinWithToken(token.Token)
 	return []routeCaller{
-		{"an admin token", s.client(true, nil), s.token, nil, api.CertificateMissing},
-		{"a revoked node", s.client(true, revoked), "", nil, api.NodeRevoked},
-		{"an unapproved node", s.client(true, unapproved), "", []string{"unapproved node"}, api.AwaitingApproval},
-		{"a node", s.client(true, approved), "", []string{"unapproved node", "node"}, api.AwaitingApproval},
+		{"an admin token", s.client(http2, nil), s.token, nil, api.CertificateMissing},
+		{"a revoked node", s.client(http2, revoked), "", nil, api.NodeRevoked},
+		{"an unapproved node", s.client(http2, unapproved), "", []string{"unapproved node"}, api.AwaitingApproval},
+		{"a node", s.client(http2, approved), "", []string{"unapproved node", "node"}, api.AwaitingApproval},
 	}
 }
 

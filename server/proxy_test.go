@@ -56,7 +56,7 @@ func TestRealIP(t *testing.T) {
 func TestAuditBehindProxies(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}})
-	proxied := s.client(true, nil) // a TLS passthrough proxy sends a PROXY header first
+	proxied := s.client(http2, nil) // a TLS passthrough proxy sends a PROXY header first
 	transport := proxied.Transport.(*http.Transport)
 	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -67,9 +67,9 @@ func TestAuditBehindProxies(t *testing.T) {
 	}
 	const invalidJoin = `{"token": "bkn_join_none", "csr": "none"}`
 	s.send(proxied, "POST", s.agentURL+"/agent/v1/join", invalidJoin, nil)
-	s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join",
+	s.send(s.client(http2, nil), "POST", s.agentURL+"/agent/v1/join",
 		invalidJoin, http.Header{"X-Forwarded-For": {"203.0.113.8"}})
-	s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join", invalidJoin, nil)
+	s.send(s.client(http2, nil), "POST", s.agentURL+"/agent/v1/join", invalidJoin, nil)
 	if err := s.svc.Audit.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestSharedListenerRoutesBySNI(t *testing.T) {
 	s := startServerOn(t, cfg, Listeners{Agents: l, Operators: l})
 	certRequested := map[string]bool{}
 	client := func(name string) *http.Client {
-		httpClient := s.client(true, nil)
+		httpClient := s.client(http2, nil)
 		config := httpClient.Transport.(*http.Transport).TLSClientConfig
 		config.ServerName = name
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {

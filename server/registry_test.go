@@ -61,13 +61,13 @@ func TestGetBlobInSignedMode(t *testing.T) {
 	s.asAdmin("POST", "/api/v1/apps/shop/deployments", `{"node": "assigned",
 		"spec": {"services": {"web": {"image": "beckon.internal/shop"}}}}`).decode(t, 201, new(api.DeployAppResponse))
 
-	client, path := s.client(false, nil), pathParam.ReplaceAllString(api.GetBlob.Path, digest)
-	got, signed := s.sendCaptured(client, s.sign(assigned, "GET", path, "", "Range", "bytes=2-14"))
+	client, path := s.client(http1, nil), pathParam.ReplaceAllString(api.GetBlob.Path, digest)
+	got, signed := s.sendAndVerifySignature(client, s.sign(assigned, "GET", path, "", "Range", "bytes=2-14"))
 	if got.StatusCode != http.StatusPartialContent || string(got.body) != "schemaVersion" || signed ||
 		got.Header.Get("ETag") != `"`+digest+`"` {
 		t.Errorf("GET = %s %q, %v, signed %t; want an unsigned range", got.Status, got.body, got.Header, signed)
 	}
-	got, signed = s.sendCaptured(client, s.sign(other, "GET", path, ""))
+	got, signed = s.sendAndVerifySignature(client, s.sign(other, "GET", path, ""))
 	if got.wantError(t, "another node", api.NotFound); !signed {
 		t.Error("the error is not signed")
 	}

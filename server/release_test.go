@@ -28,7 +28,7 @@ func TestOnlyAgentBinariesArePublic(t *testing.T) {
 	s := startServer(t, Config{AllowSigned: true})
 	_, certificate := s.join("web")
 	binary := releasetest.Binary("1.0.0", "amd64")
-	path, anonymous := s.addBinary(binary), s.client(false, nil)
+	path, anonymous := s.addBinary(binary), s.client(http1, nil)
 
 	if got := s.send(anonymous, "GET", s.agentURL+path, "", nil); got.StatusCode != 200 || !bytes.Equal(got.body, binary) {
 		t.Errorf("GET = %s %q, want the binary", got.Status, got.body)
@@ -36,8 +36,10 @@ func TestOnlyAgentBinariesArePublic(t *testing.T) {
 	// An agent whose protocol version is no longer supported must still be able to
 	// download a binary, so that it can upgrade.
 	oldAgent := http.Header{"Range": {"bytes=1-3"}, api.HeaderProtocol: {"0"}}
-	signed, _ := s.sendCaptured(anonymous, s.sign(certificate, "GET", path, "", "Range", "bytes=1-3"))
-	for _, got := range []response{signed, s.send(s.client(true, certificate), "GET", s.agentURL+path, "", oldAgent)} {
+	signed, _ := s.sendAndVerifySignature(anonymous, s.sign(certificate, "GET", path, "", "Range", "bytes=1-3"))
+	for _, got := range []response{
+		signed, s.send(s.client(http2, certificate), "GET", s.agentURL+path, "", oldAgent),
+	} {
 		if got.StatusCode != http.StatusPartialContent || string(got.body) != "ELF" {
 			t.Errorf("GET with %v = %s %q, want a range", got.Request.Header, got.Status, got.body)
 		}
@@ -60,19 +62,21 @@ func TestAnonymousDownloadsAreLimited(t *testing.T) {
 	// The binary exceeds the client's HTTP/2 window, so an unread download stalls.
 	url := s.agentURL + s.addBinary(append(releasetest.Binary("1.0.0", "amd64"), make([]byte, 16<<20)...))
 	for range 8 {
-		resp, err := s.client(true, nil).Get(url)
+		resp, err := s.client(http2, nil).Get(url)
 		if err != nil || resp.StatusCode != 200 {
 			t.Fatalf("GET = %v, %v; want 200", resp, err)
 		}
 		defer resp.Body.Close()
 	}
-	for name, client := range map[string]*http.Client{"anonymous": s.client(true, nil), "revoked": s.client(true, revoked)} {
+	for name, client := range map[string]*http.Client{
+		"anonymous": s.client(http2, nil), "revoked": s.client(http2, revoked),
+	} {
 		got := s.send(client, "GET", url, "", nil)
 		if got.wantError(t, name, api.Unavailable); got.Header.Get("Retry-After") == "" {
 			t.Errorf("%s: response has no Retry-After", name)
 		}
 	}
-	if got := s.send(s.client(true, certificate), "GET", url, "", nil); got.StatusCode != 200 {
+	if got := s.send(s.client(http2, certificate), "GET", url, "", nil); got.StatusCode != 200 {
 		t.Errorf("GET by a node = %s, want 200", got.Status)
 	}
 }

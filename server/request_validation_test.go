@@ -161,7 +161,7 @@ func TestInvalidRequestsNameTheProblem(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
 	_, certificate := s.join("web")
-	node := s.client(true, certificate)
+	node := s.client(http2, certificate)
 	heartbeat := func(field string) string { return "{" + field + ", " + heartbeatJSON[1:] }
 	for _, tt := range []struct{ method, path, body, want string }{
 		{"POST", "/api/v1/operator-tokens", `{"name": "x", "scope": "read", "SCOPE": "admin"}`, `"SCOPE"`},

@@ -140,8 +140,9 @@ func (s *Server) newHTTPServer(h http.Handler, config *tls.Config) *http.Server 
 		ConnContext:       func(ctx context.Context, _ net.Conn) context.Context { return auth.WithCertificateCache(ctx) },
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout: 30 * time.Second, PingTimeout: 15 * time.Second,
-			// Do not index response headers. Request IDs and dates never repeat, and
-			// would fill a table of about 10 KiB on every node's connection.
+			// Disable the HPACK dynamic table for response headers. Request IDs and
+			// dates never repeat, so they would only fill a table of about 10 KiB on
+			// every node's connection.
 			MaxEncoderHeaderTableSize: 1,
 		},
 		ErrorLog: slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelDebug),

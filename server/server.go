@@ -58,7 +58,8 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, err
 		}
 	}
-	// Check this first, so that a rejected data directory is left untouched.
+	// Reject a database from a pre-release version before anything else, so that its
+	// data directory is left untouched.
 	if err := store.CheckNotLegacy(ctx, cfg.Database); err != nil {
 		return nil, err
 	}

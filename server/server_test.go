@@ -21,7 +21,7 @@ func TestServicesAreWired(t *testing.T) {
 	var clockOffset atomic.Int64
 	s := startServer(t, Config{Clock: func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) }})
 	id, certificate := s.join("web")
-	node := s.client(true, certificate)
+	node := s.client(http2, certificate)
 	agentWithSession := func(session string) func(method, path, body string) response {
 		return func(method, path, body string) response {
 			return s.send(node, method, s.agentURL+"/agent/v1"+path, body, http.Header{
@@ -80,7 +80,9 @@ func TestServicesAreWired(t *testing.T) {
 	second := deploy()
 	fetchAndAck(second)
 	agentWithSession("e2.1.r2")("POST", "/heartbeat", heartbeatJSON).wantError(t, "another process", api.Unavailable)
-	for range 2 { // a single large step would be treated as a clock jump
+	// Let the first agent process go offline. Advance the clock in two steps, because
+	// the server would treat one large step as a clock jump.
+	for range 2 {
 		clockOffset.Add(int64(api.OfflineAfter(api.HeartbeatInterval)) * 2 / 3)
 		if err := s.svc.Presence.Sweep(t.Context()); err != nil {
 			t.Fatal(err)
@@ -122,7 +124,7 @@ func TestMalformedInputNeverCauses5xx(t *testing.T) {
 	storetest.EachMigratedURL(t, func(t *testing.T, url string) {
 		s := startServer(t, Config{Database: url})
 		_, certificate := s.join("web")
-		node := s.client(true, certificate)
+		node := s.client(http2, certificate)
 		headers := http.Header{"X-Agent-Session": {"e1.1.r1"}}
 		wantNo5xx := func(what string, got response) {
 			t.Helper()
@@ -219,13 +221,13 @@ func (s *testServer) joinWithText(t *testing.T, text string) response {
 	}
 	body := `{"token": "` + token.Token + `", "csr": ` + string(csr) +
 		`, "hostname": "?", "os": "?", "arch": "?", "agent_version": "?", "prior_node_id": "?"}`
-	return s.send(s.client(true, nil), "POST", s.agentURL+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
+	return s.send(s.client(http2, nil), "POST", s.agentURL+"/agent/v1/join", strings.ReplaceAll(body, "?", text), nil)
 }
 
 func TestOperatorRequestToAgentPort(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{})
-	p := s.send(s.client(false, nil), "GET", s.agentURL+api.GetIdentity.Path, "", nil).problem(t)
+	p := s.send(s.client(http1, nil), "GET", s.agentURL+api.GetIdentity.Path, "", nil).problem(t)
 	if p.Code != api.NotFound || !strings.Contains(p.Detail, "--operator-listen") {
 		t.Errorf("error = %+v, want not_found with a hint about the operator address", p)
 	}

@@ -15,8 +15,8 @@ const (
 	// other server is online. It is below the five seconds that net/http would wait
 	// for a connection that never sent a request.
 	shutdownTimeout = 3 * time.Second
-	// drainTimeout replaces shutdownTimeout if other servers are online, because the
-	// wait then causes no downtime.
+	// drainTimeout replaces shutdownTimeout if other servers are online. They handle
+	// new requests in the meantime, so a longer wait causes no downtime.
 	drainTimeout = 30 * time.Second
 )
 
@@ -27,7 +27,7 @@ func (s *Server) drain() time.Duration {
 	s.svc.Membership.Drain()
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
-	if others, _ := s.svc.Membership.OthersOnline(ctx); !others { // or the database is unavailable
+	if others, _ := s.svc.Membership.OthersOnline(ctx); !others { // also false if the database is unavailable
 		return shutdownTimeout
 	}
 	s.cfg.Log.Info("draining before shutdown", "delay", s.cfg.ShutdownDelay)

@@ -24,7 +24,8 @@ type capturedRequest struct {
 	header               http.Header
 }
 
-// sign builds a request signed with the key of a node's certificate.
+// sign builds a request signed with the key of a node's certificate. header holds
+// alternating header names and values.
 func (s *testServer) sign(certificate *tls.Certificate, method, target, body string, header ...string) capturedRequest {
 	s.t.Helper()
 	r, err := http.NewRequestWithContext(s.t.Context(), method, s.agentURL+target, strings.NewReader(body))
@@ -44,9 +45,9 @@ func (s *testServer) sign(certificate *tls.Certificate, method, target, body str
 	return capturedRequest{method, target, body, r.Header}
 }
 
-// sendCaptured sends a request and reports whether the response has a valid
-// signature.
-func (s *testServer) sendCaptured(client *http.Client, req capturedRequest) (got response, signed bool) {
+// sendAndVerifySignature sends a request and reports whether the response is signed. It
+// fails the test if the response has an invalid signature.
+func (s *testServer) sendAndVerifySignature(client *http.Client, req capturedRequest) (got response, signed bool) {
 	s.t.Helper()
 	got = s.send(client, req.method, s.agentURL+req.target, req.body, req.header.Clone())
 	signer := s.authority.Signer()
@@ -65,10 +66,10 @@ func (s *testServer) sendCaptured(client *http.Client, req capturedRequest) (got
 func TestSignedRequests(t *testing.T) {
 	s := startServer(t, Config{AllowSigned: true})
 	id, certificate := s.join("one")
-	noCertClient := s.client(true, nil)
+	noCertClient := s.client(http2, nil)
 	expect := func(what string, req capturedRequest, status int, code api.Code, wantSigned bool) response {
 		t.Helper()
-		got, signed := s.sendCaptured(noCertClient, req)
+		got, signed := s.sendAndVerifySignature(noCertClient, req)
 		if got.StatusCode != status || signed != wantSigned {
 			t.Errorf("%s: want %d, signed %v; got %d, %v: %s", what, status, wantSigned, got.StatusCode, signed, got.body)
 		}
@@ -107,7 +108,7 @@ func TestSignedRequests(t *testing.T) {
 	unknownKey := &tls.Certificate{PrivateKey: servertest.Key(t)}
 	expect("an unknown key", s.sign(unknownKey, "GET", "/agent/v1/cursors", ""), 401, api.NodeUnknown, false)
 
-	certClient := s.client(true, certificate)
+	certClient := s.client(http2, certificate)
 	got := s.send(certClient, "GET", s.agentURL+"/agent/v1/cursors", "", nil)
 	if got.StatusCode != 200 || got.Header.Get(api.HeaderSignature) != "" {
 		t.Errorf("with a client certificate: got %d, %v; want an unsigned 200", got.StatusCode, got.Header)
@@ -121,7 +122,7 @@ func TestSignedRequests(t *testing.T) {
 // caused them.
 func TestSealedJoins(t *testing.T) {
 	s := startServer(t, Config{AllowSigned: true})
-	noCertClient := s.client(true, nil)
+	noCertClient := s.client(http2, nil)
 	var token api.CreatedJoinToken
 	s.asAdmin("POST", "/api/v1/join-tokens", `{"auto_approve": true}`).decode(t, 201, &token)
 	recipient, err := seal.ParseRecipient(s.authority.TrustDocument("").SealingKeys[0])
@@ -170,7 +171,8 @@ func TestSealedJoins(t *testing.T) {
 		},
 		{"retry after a lost response", join(s.Pin(), valid), 201, true},
 	} {
-		if got, signed := s.sendCaptured(noCertClient, tt.req); got.StatusCode != tt.status || signed != tt.signed {
+		got, signed := s.sendAndVerifySignature(noCertClient, tt.req)
+		if got.StatusCode != tt.status || signed != tt.signed {
 			t.Errorf("%s: want %d, signed %v; got %d, %v: %s",
 				tt.what, tt.status, tt.signed, got.StatusCode, signed, got.body)
 		}

@@ -30,7 +30,8 @@ func (s *testServer) update(fn func(*store.Tx) error) {
 	}
 }
 
-func (s *testServer) expectUpload(purpose transfer.Purpose, nodeID string) (u api.Upload) {
+// createUpload creates a transfer to which the node may upload one file.
+func (s *testServer) createUpload(purpose transfer.Purpose, nodeID string) (u api.Upload) {
 	s.t.Helper()
 	s.update(func(tx *store.Tx) (err error) {
 		u, err = s.svc.Transfers.Expect(tx, transfer.Expected{
@@ -53,7 +54,7 @@ func encryptChunk(t *testing.T, u api.Upload, chunk string) string {
 // receiveDump stores dump as if a node had uploaded it, and returns the transfer ID.
 func (s *testServer) receiveDump(purpose transfer.Purpose) string {
 	s.t.Helper()
-	u, ctx := s.expectUpload(purpose, "node_1"), auth.WithCaller(s.t.Context(), auth.Caller{Node: "node_1"})
+	u, ctx := s.createUpload(purpose, "node_1"), auth.WithCaller(s.t.Context(), auth.Caller{Node: "node_1"})
 	for i, chunk := range []string{dump[:api.TransferChunkBytes], dump[api.TransferChunkBytes:]} {
 		req := api.PutTransferRequest{ID: u.TransferID, Offset: int64(i) * api.TransferChunkBytes, Complete: i == 1}
 		if _, err := s.svc.Transfers.PutChunk(ctx, req, strings.NewReader(encryptChunk(s.t, u, chunk))); err != nil {
@@ -178,19 +179,19 @@ func TestSignedUploadCannotBeAltered(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Config{AllowSigned: true})
 	nodeID, certificate := s.join("one")
-	proxy, u := s.client(false, nil), s.expectUpload(transfer.Copy, nodeID)
+	proxy, u := s.client(http1, nil), s.createUpload(transfer.Copy, nodeID)
 	path, _ := api.PutUploadChunk.Encode(api.PutTransferRequest{ID: u.TransferID})
 	chunk := dump[:api.TransferChunkBytes]
 	req := s.sign(certificate, "PUT", path, encryptChunk(t, u, chunk))
 	replaced, ended := req, req
 	replaced.body, ended.target = encryptChunk(t, u, strings.ToUpper(chunk)), path+"?complete=true"
 	for what, altered := range map[string]capturedRequest{"replaced": replaced, "ended": ended} {
-		got, _ := s.sendCaptured(proxy, altered)
+		got, _ := s.sendAndVerifySignature(proxy, altered)
 		got.wantError(t, what, api.SignatureInvalid)
 	}
 	last := s.sign(certificate, "PUT", path+"?offset=917504&complete=true", encryptChunk(t, u, ""))
 	for _, req := range []capturedRequest{req, last} {
-		if got, signed := s.sendCaptured(proxy, req); got.StatusCode != 200 || !signed {
+		if got, signed := s.sendAndVerifySignature(proxy, req); got.StatusCode != 200 || !signed {
 			t.Fatalf("PUT %s = %d %s (signed: %v)", req.target, got.StatusCode, got.body, signed)
 		}
 	}
@@ -205,7 +206,7 @@ func TestSignedUploadCannotBeAltered(t *testing.T) {
 		t.Fatal(err)
 	}
 	path, _ = api.GetDownload.Encode(api.GetFileRequest{ID: u.TransferID})
-	got, _ := s.sendCaptured(proxy, s.sign(certificate, "GET", path, ""))
+	got, _ := s.sendAndVerifySignature(proxy, s.sign(certificate, "GET", path, ""))
 	plaintext, err := io.ReadAll(key.NewReader(bytes.NewReader(got.body), int64(len(got.body))))
 	if string(plaintext) != chunk || bytes.Contains(got.body, []byte("row data")) {
 		t.Errorf("download decrypts to %d bytes, %v; want the encrypted chunk", len(plaintext), err)

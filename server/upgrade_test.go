@@ -24,7 +24,7 @@ func TestUpgradeEndpointsAcceptAnyAgent(t *testing.T) {
 	s.mustSucceed("POST", "/api/v1/releases", string(releasetest.Binary("2.0.0", "amd64")))
 	_, certificate := s.join("a")
 	s.join("b")
-	client := s.client(true, certificate)
+	client := s.client(http2, certificate)
 	send := func(protocol, session, method, path, body string) response {
 		header := http.Header{}
 		header.Set(api.HeaderProtocol, protocol)

@@ -26,10 +26,13 @@ func TestAgentShowsMeshAndRemovesItOnLeave(t *testing.T) {
 	})
 	f.wantMatch("beckon-agent doctor", agent("doctor --stream-duration 1s"), summary)
 
-	vps.Node.Process.Kill() // the running agent would also remove the mesh
+	// Kill the agent so that only the leave command can remove the mesh. A running
+	// agent would remove the mesh itself once the node has left.
+	vps.Node.Process.Kill()
 	out := agent("leave")
 	if err := checkMeshRemoved(vps); err != nil {
 		t.Errorf("after leaving (%s): %v", out, err)
 	}
+	// Userspace WireGuard runs under a supervisor process, which must exit too.
 	waitForSupervisorsToExit(t, vps)
 }

@@ -137,7 +137,8 @@ func (f *fixture) waitForTunnel(gateway, n *node, state api.PeerState, reason ap
 	return found
 }
 
-// waitForPeers waits until a node's heartbeats have the given health.mesh.
+// waitForPeers waits until a node's heartbeats report the given numbers of mesh peers
+// and of connected peers.
 func (f *fixture) waitForPeers(n *node, peers, connected int) {
 	f.t.Helper()
 	wait.For(f.t, fmt.Sprintf("%s to have %d of %d peers connected", n.Node.Name, connected, peers), func() error {
@@ -152,7 +153,7 @@ func (f *fixture) waitForPeers(n *node, peers, connected int) {
 	})
 }
 
-// waitForPeersApplied waits until every node has applied its latest peers.
+// waitForPeersApplied waits until every node has applied its latest list of peers.
 func (f *fixture) waitForPeersApplied() {
 	f.t.Helper()
 	wait.For(f.t, "all nodes to confirm", func() error { return f.checkPending() })
@@ -354,7 +355,8 @@ func (f *fixture) stopAgent(n *node, signal string) {
 	f.must(err)
 }
 
-// blockedTimeout is how long a connection that should be blocked gets to succeed.
+// blockedTimeout is how long to wait for a connection or packet before concluding that
+// it is blocked.
 const blockedTimeout = 1500 * time.Millisecond
 
 type dialer interface {

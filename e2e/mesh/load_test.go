@@ -116,7 +116,8 @@ func (f *fixture) checkFailover(c client, home, office *node) {
 		f.waitForBalance(c, "shop", home, office)
 	})
 
-	// Requests that are sent to a node as it disappears are lost.
+	// Disconnect home outside withoutFailures, because requests that are sent to a node
+	// as it goes offline do fail.
 	restore := home.Host.NAT.Drop("")
 	f.waitForBalance(c, "shop", office)
 	f.withoutFailures(c, []string{"shop"}, func() {

@@ -112,7 +112,7 @@ func (f *fixture) checkTrafficCounts(c client) {
 		return nil
 	}
 	wait.For(f.t, "the request counts", check)
-	time.Sleep(20 * time.Second) // until the other node has sent its sample
+	time.Sleep(20 * time.Second) // long enough for both nodes to report, which would reveal a double count
 	f.must(check())
 }
 
@@ -160,7 +160,8 @@ func (f *fixture) checkOnlyGatewayCanConnect(vps, home, office *node) {
 	wait.For(f.t, "the published port", func() error { return connect(office.Host.NAT, office.Host.IP, 8000) })
 	f.wantBlocked("the gateway", vps.Host, officeIP, 8000)
 
-	// Each source must reach its first target, which proves that it can connect at all.
+	// Each source must reach only its first target. That target is a control, which
+	// proves that the source can connect at all.
 	proxyPort := fmt.Sprint(" ", api.MeshProxyPort)
 	inContainer := func(n *node) func(string) string {
 		return func(script string) string { return n.Engine.Docker("run", "--rm", testbed.BusyBox, "sh", "-c", script) }

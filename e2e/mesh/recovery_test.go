@@ -43,7 +43,7 @@ func TestTrafficRecovers(t *testing.T) {
 		})
 	})
 
-	f.Server.Stop() // nothing below may depend on it
+	f.Server.Stop() // the remaining recoveries must work without the server
 	for _, n := range []*node{home, vps} {
 		recovers("tunnel crash on "+n.Node.Name, func() {
 			if len(pids(n, tunnelProcess)) == 0 && n.RunOnNode("ip link show type wireguard") != "" {
@@ -60,7 +60,8 @@ func TestTrafficRecovers(t *testing.T) {
 		home.Machine.StartDocker()
 		f.waitForConnection(vps, homeIP, api.MeshProxyPort)
 
-		// With this policy, only the agent's rules can block a port.
+		// Set the INPUT policy to ACCEPT, so that only the agent's firewall rules can
+		// block the port.
 		f.listen(home, 2222)
 		home.RunOnNode("iptables -P INPUT ACCEPT")
 		f.wantBlocked("the gateway", vps.Host, homeIP, 2222)

@@ -21,7 +21,7 @@ func TestUnreachablePairsAreReported(t *testing.T) {
 		f.wantMatch("the tunnel's message", tunnel.Message, "UDP")
 		f.wantMatch("beckon mesh status", f.meshStatus(), "(?s)unreachable.*UDP")
 
-		f.deploy("shop", version, "--node", "home") // management does not use the mesh
+		f.deploy("shop", version, "--node", "home") // works because agents reach the server without the mesh
 		f.waitForRoute("shop.test", inState(api.RouteUnavailable))
 		c.want("http://shop.test", "503")
 	}
@@ -33,8 +33,9 @@ func TestUnreachablePairsAreReported(t *testing.T) {
 	f.step("forwarded port", func() {
 		edge.Host.NAT.ForwardPort("udp", api.DefaultMeshListenPort)
 		f.waitForApp(edge, "shop", "1")
-		// Traffic flows before the server learns of it. The next step must not see the
-		// status from the previous one.
+		// Traffic flows before the server learns that the tunnel is connected. Wait for
+		// that report, so that the next step does not mistake the earlier unreachable
+		// status for a new one.
 		f.waitForTunnel(edge, home, api.PeerConnected, "")
 		if got, want := f.nodeMesh(edge).Endpoint, edge.Host.NAT.IP+":51820"; got != want {
 			t.Errorf("detected endpoint = %s, want %s", got, want)
@@ -121,9 +122,10 @@ func checkNoProcess(n *node, pattern string) error {
 	return nil
 }
 
-// waitForSupervisorsToExit is separate from checkMeshRemoved because a supervisor
-// process can outlive the removal: the agent waits only until the supervisor releases
-// its lock. With the race detector, the supervisor exits a second later.
+// waitForSupervisorsToExit waits until a node has no supervisor processes, under which
+// userspace WireGuard and Caddy run. It is separate from checkMeshRemoved because a
+// supervisor can briefly outlive the mesh: the agent waits only until the supervisor
+// releases its lock. With the race detector, the supervisor exits a second later.
 func waitForSupervisorsToExit(t *testing.T, n *node) {
 	t.Helper()
 	wait.For(t, "the supervisors to exit", func() error { return checkNoProcess(n, " supervise ") })

@@ -18,7 +18,9 @@ func TestTunnelThroughNAT(t *testing.T) {
 	address := f.EnableTunnel(vps, home)
 	f.waitForConnection(vps, address, api.MeshProxyPort)
 
-	home.Node.Process.Kill() // otherwise it would remove its own end of the tunnel
+	// Kill the agent so that only the gateway can close the tunnel. A running agent
+	// would remove its own end of the tunnel once its node is revoked.
+	home.Node.Process.Kill()
 	f.waitForConnection(vps, address, api.MeshProxyPort)
 	testfleet.Must(f.Server, api.RevokeNode, api.RevokeNodeRequest{Node: "home"})
 	f.waitForPeersApplied()

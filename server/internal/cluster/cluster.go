@@ -152,8 +152,10 @@ func (s *Service) load(tx *store.Tx, id string) (api.Cluster, error) {
 	configApplied := slices.ContainsFunc(n.Conditions, func(c api.Condition) bool {
 		return c.Type == api.ConditionConfig && c.Status == api.ConditionTrue
 	})
-	// An applied config is not enough: while the fleet is paused, the agent's config has
-	// a narrower inventory scope (which resources to collect) than the cluster's settings.
+	// That the agent has applied its config is not enough to show that it uses the
+	// cluster's inventory scope (which resources to collect). While the fleet is
+	// paused, which lasts from a restore until `beckon fleet resume`, the config has a
+	// narrower scope than the cluster's settings. So compare the two scopes as well.
 	c.ScopeApplied = configApplied && n.Config != nil && n.Config.InventoryScope(c.MaxTier).Equal(c.Scope)
 	err = tx.QueryRow(`SELECT kubernetes FROM nodes WHERE id = $1`, id).Scan(store.JSON(&c.Kubernetes))
 	if err != nil {

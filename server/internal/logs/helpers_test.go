@@ -206,7 +206,7 @@ func (n *fakeNode) post(lease api.LogLease, p api.PostLogRequest) error {
 		n.t.Fatal(err)
 	}
 	_, err := n.Logs.Post(n.Context(n.t.Context()), p)
-	synctest.Wait() // for the relay
+	synctest.Wait() // let the relay deliver the batch
 	return err
 }
 

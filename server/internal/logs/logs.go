@@ -109,8 +109,9 @@ func (s *Service) Leases(ctx context.Context, _ api.LogLeasesRequest) (res api.L
 // lease it never blocks. It returns [api.NotFound] if the lease has ended or
 // belongs to another node.
 //
-// On PostgreSQL, it instead blocks while the lease's queue is full, and returns
-// [api.Unavailable] if that lasts for 15 seconds.
+// On PostgreSQL, Post instead adds the lines to the lease's queue in the database (see
+// [relay]). It blocks while that queue is full, and returns [api.Unavailable] if the
+// queue is still full after 15 seconds.
 func (s *Service) Post(ctx context.Context, req api.PostLogRequest) (res api.PostLogResponse, err error) {
 	node := auth.CallerFrom(ctx).Node
 	if s.relay != nil {
@@ -208,10 +209,11 @@ func (s *Service) addLease(node string, spec api.LogLease) *lease {
 	return l
 }
 
-// endLease removes a lease. It has the same requirements as addLease.
+// endLease removes a lease. The caller must hold s.mu, and call leasesChanged after
+// releasing it.
 func (s *Service) endLease(l *lease) {
 	delete(s.leases, l.ID)
-	if l.stored || s.relay != nil { // the relay may be storing it now
+	if l.stored || s.relay != nil { // the relay may be inserting l before it sets l.stored
 		s.pendingDeletes = append(s.pendingDeletes, l.ID)
 	}
 	s.bumpCursor(l.node)

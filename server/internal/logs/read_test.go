@@ -199,7 +199,8 @@ func TestLogsAreFilteredByService(t *testing.T) {
 		n.sendHistory(line(5, "old"))
 		_, follow := n.leases()
 		for _, l := range follow {
-			// The line predates the history, but it is from another instance.
+			// This line is older than the last history line, but it comes from another
+			// instance, so it must not be dropped as a duplicate.
 			n.mustPost(l, api.PostLogRequest{InstanceID: "c2", Service: l.Services[0], Replica: 2, Lines: numberedLines(1, 1)})
 		}
 		web.expect("two replicas", "old, web.2 | 1")

@@ -19,7 +19,8 @@ const (
 	// syncTimeout keeps an unresponsive database connection from stopping the relay.
 	syncTimeout = 20 * time.Second
 	retryDelay  = time.Second
-	// leasesPerRead limits the memory that reading queued batches takes.
+	// leasesPerRead is the number of leases whose queued batches are read in one query.
+	// It bounds memory use.
 	leasesPerRead = 16
 )
 
@@ -146,8 +147,9 @@ type batch struct {
 
 func (b batch) info() seal.Info { return fmt.Appendf(nil, "beckon-log:v1 %s %d", b.leaseID, b.seq) }
 
-// deliver passes the queued batches of leases to their readers and deletes them. If
-// the deletion fails, the leases' sequence numbers prevent a second delivery.
+// deliver passes the queued batches of the given leases to their readers and then
+// deletes the batches. If the deletion fails, the leases' sequence numbers prevent a
+// second delivery.
 func (r *relay) deliver(ctx context.Context, ids []string) error {
 	var batches []batch
 	err := r.store.View(ctx, func(tx *store.Tx) error {

@@ -17,8 +17,9 @@ import (
 // This file holds the part of [relay] that serves agents. An agent lists its leases,
 // which are requests for an app's logs, and posts batches of log lines for them.
 
-// maxQueuedBatches is how many batches can be queued for one lease. A full queue fits
-// into the buffer of a client that is reading the logs.
+// maxQueuedBatches is how many batches can wait in the database for one lease. The
+// owner delivers all of a lease's queued batches at once, so together they should fit
+// in a reader's buffer (bufferLimit). Agents send batches of about 80 KiB.
 const maxQueuedBatches = 2
 
 // leaseCursors caches the cursor of each node's leases (see loadLeases), by node ID.
@@ -29,8 +30,10 @@ func loadCursor(tx *store.Tx, node string) (int64, error) {
 	return res.Cursor, err
 }
 
-// loadLeases returns the leases that all servers have on a node. The cursor is a
-// hash of their IDs, small enough to be exact as a JSON number.
+// loadLeases returns a node's leases, whichever server owns them, and their cursor, a
+// value that tells the agent when its set of leases has changed. The cursor is 0 if
+// there are no leases. Otherwise it is a hash of the lease IDs, truncated to 52 bits so
+// that JSON decoders that use float64 read it exactly.
 func loadLeases(tx *store.Tx, node string) (res api.LogLeasesResponse, err error) {
 	rows, err := tx.Query(`SELECT state FROM log_leases WHERE node_id = $1 AND owner <> '' ORDER BY id`, node)
 	if err != nil {
@@ -83,8 +86,8 @@ func (r *relay) enqueue(tx *store.Tx, node string, req api.PostLogRequest) (full
 	case err != nil:
 		return false, fmt.Errorf("read log lease: %w", err)
 	}
-	// Notify the owning server even if nothing is queued below, because the previous
-	// notification may have been lost.
+	// Notify the owning server even if this batch is a duplicate or the queue is full,
+	// because the notification about an earlier batch may have been lost.
 	tx.AfterCommit(func() { r.hub.Nudge(owner) })
 	if req.Seq <= l.Seq {
 		return false, nil
@@ -97,7 +100,8 @@ func (r *relay) enqueue(tx *store.Tx, node string, req api.PostLogRequest) (full
 		return false, fmt.Errorf("encrypt log batch: %w", err)
 	}
 	l.recordPosition(req)
-	// This conflicts with a concurrent post, and with the deletion of the lease.
+	// Updating the lease row also serializes this transaction with others that post to
+	// or delete the lease: if two of them overlap, one is retried.
 	if _, err := tx.Exec(`UPDATE log_leases SET state = $2 WHERE id = $1`, l.ID, store.JSON(l.LogLease)); err != nil {
 		return false, fmt.Errorf("update log lease: %w", err)
 	}

@@ -128,7 +128,10 @@ func (r *relay) renew(ctx context.Context) error {
 		if renewed || err != nil {
 			return err
 		}
-		r.replaceLeases() // before the commit, whose outcome may be unknown; repeating it is harmless
+		// The row is missing, so any leases that this server stored have expired.
+		// Replace them now rather than after the commit, because a commit that returns
+		// an error may still have succeeded. Replacing them twice is harmless.
+		r.replaceLeases()
 		_, err = tx.Exec(`INSERT INTO log_owners (id, expires_at) VALUES ($1, $2)`, r.owner, expiresAt)
 		return err
 	})
@@ -139,8 +142,9 @@ func (r *relay) renew(ctx context.Context) error {
 	return nil
 }
 
-// replaceLeases gives every lease a new ID. The agent then starts again after the
-// last line that was delivered, which recovers the batches that were deleted.
+// replaceLeases gives every lease a new ID. The agent treats it as a new lease and
+// starts after the last line that was delivered, so it resends any lines that were
+// still queued when the expired lease was deleted.
 func (r *relay) replaceLeases() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

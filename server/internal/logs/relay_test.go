@@ -182,7 +182,8 @@ func TestLeasesExpireAfterOwnerStops(t *testing.T) {
 	})
 }
 
-// Lines that were accepted, but deleted during an outage, are requested again.
+// If a lease expires while its owner is unavailable, its queued lines are deleted. When
+// the owner recovers, it requests those lines again with a new lease.
 func TestExpiredLeasesAreReplaced(t *testing.T) {
 	withStoppedOwner(t, func(t *testing.T, owner *fixture, web *fakeNode, old api.LogLease, reader *logStream) {
 		web.mustPost(old, api.PostLogRequest{Lines: numberedLines(2, 3)})

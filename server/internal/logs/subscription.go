@@ -87,8 +87,8 @@ func (sub *subscription) receive(from *lease, post api.PostLogRequest) {
 }
 
 // dedupe drops live lines that history already delivered. It stops filtering an
-// instance at its first newer line, so that a later clock change hides
-// nothing.
+// instance at the first line that is newer than that instance's history, so that no
+// lines are dropped if the node's clock is later set back.
 func (sub *subscription) dedupe(lines []api.AppLogLine) (rest []api.AppLogLine) {
 	for _, l := range lines {
 		if last, ok := sub.historyEnd[l.InstanceID]; ok && !l.At.After(last) {
