@@ -13,7 +13,7 @@ import (
 // git must be set. Build settings are sent only to the nodes that build the image.
 // See PROTOCOL.md, "Builds".
 type BuildSpec struct {
-	// Source directory, uploaded with encrypt=true.
+	// Archive of the source directory, uploaded by [PutFile] with encrypt=true.
 	Context *Archive `json:"context,omitempty"`
 	// Repository that the server fetches on each deploy.
 	Git *GitSource `json:"git,omitempty"`
@@ -227,9 +227,9 @@ func PublicEnv(env map[string]string) map[string]string {
 	return public
 }
 
-// BuildEnv returns the variables of a built service that can be compiled into
-// its image. These are the public variables if the strategy is static or has
-// not been detected yet. Other strategies get none.
+// BuildEnv returns the service's environment variables that its build may compile
+// into the image. These are the public variables if the strategy is static or
+// has not been detected yet. Other strategies get none.
 func (s Service) BuildEnv() map[string]string {
 	if s.Build == nil || cmp.Or(s.Build.ExplicitStrategy(), StrategyStatic) != StrategyStatic {
 		return nil

@@ -58,8 +58,9 @@ type Trace struct {
 	State  string `json:"tracestate,omitempty"`
 }
 
-// Command is the signed document that instructs a node to do something. Its
-// envelope tag is beckon-command:v1.
+// Command is the signed document that instructs a node to do something. It is
+// sent in an [Envelope], whose signature input starts with the tag
+// beckon-command:v1. See PROTOCOL.md, "Envelopes".
 type Command struct {
 	ID        string    `json:"id"`
 	Kind      string    `json:"kind"`
@@ -78,7 +79,7 @@ type Command struct {
 
 // Ack requests permission to run a command that the agent has saved in its journal
 // on disk. A 200 response grants permission for one minute, and the command can no
-// longer expire or be canceled. After any other response the command must not run.
+// longer expire or be canceled. The command must not run without a 200 response.
 // Ack is idempotent for the same agent session and for later sessions that use the
 // same journal. See PROTOCOL.md, "Acknowledgement".
 var Ack = Endpoint[AckRequest, AckResponse]{

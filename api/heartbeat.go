@@ -143,8 +143,7 @@ type HeartbeatResponse struct {
 	// the request included `hello`.
 	ResultsRequested []string `json:"results_requested,omitempty"`
 	// IDs of the deployments that the server expects on the node, including
-	// those recorded as an [Orphan]. Set only if the request
-	// included `hello`.
+	// those recorded as an [Orphan]. Set only if the request included `hello`.
 	ActiveDeployments []string `json:"active_deployments,omitempty"`
 	// Current node name. Set only if the request included `hello`.
 	Name string `json:"name,omitempty"`

@@ -57,7 +57,7 @@ func TestMetricsAreBounded(t *testing.T) {
 	}
 	m := decodeHeartbeat(t, `"metrics": {"omitted": 4, "instances": [`+strings.Join(all, ",")+`]}`).Metrics
 	if len(m.Instances) != 100 || m.Instances[99].DeploymentID != "d99" || m.Omitted != 34 {
-		t.Errorf("got %d instances and %d omitted, want the first 100 and 34", len(m.Instances), m.Omitted)
+		t.Errorf("got %d instances and %d omitted, want the first 100 and 34 omitted", len(m.Instances), m.Omitted)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestTrafficIsBounded(t *testing.T) {
 	}
 	m := decodeHeartbeat(t, `"metrics": {"traffic_omitted": 4, "traffic": [`+strings.Join(all, ",")+`]}`).Metrics
 	if len(m.Traffic) != 200 || m.Traffic[199].Host != "h199" || m.TrafficOmitted != 34 {
-		t.Errorf("got %d hosts and %d omitted, want the first 200 and 34", len(m.Traffic), m.TrafficOmitted)
+		t.Errorf("got %d hosts and %d omitted, want the first 200 and 34 omitted", len(m.Traffic), m.TrafficOmitted)
 	}
 }
 

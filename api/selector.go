@@ -1,8 +1,8 @@
 package api
 
-// NodeSelector selects the nodes that a secret set or grant applies to: the
-// listed nodes plus those matching the labels. An empty selector matches no
-// nodes.
+// NodeSelector selects the nodes that a [SecretSet], an SSH access [Grant] or an
+// agent upgrade applies to: the listed nodes plus those matching the labels. An
+// empty selector matches no nodes, and Kubernetes clusters never match.
 type NodeSelector struct {
 	// Node IDs or names; responses use names. Names are resolved when the
 	// selector is stored, so a later node with the same name does not match.

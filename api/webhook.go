@@ -47,8 +47,8 @@ type PutWebhookRequest struct {
 	App string `path:"app" json:"-"`
 	// Secret that is also entered at the git host. It is never returned.
 	Secret string `json:"secret" limit:"16..255"`
-	// Let a push deploy a spec that has host access, which gives everyone who can
-	// push root access to the app's nodes. Requires the admin scope.
+	// Let a push deploy a spec that has host access. Anyone who can push to the
+	// repository can then get root on the app's nodes. Requires the admin scope.
 	AllowHostAccess bool `json:"allow_host_access,omitempty"`
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/store"
 )
 
-// databaseHash hashes the database contents, excluding locks, the audit log,
+// databaseHash hashes the database contents, excluding the audit log,
 // idempotency keys, log leases (time-limited requests for an agent to send logs) and
 // the times at which tokens were last used.
 func (s *testServer) databaseHash() string {
@@ -133,8 +133,8 @@ func (s *testServer) addBuildFixtures(node string) map[string]string {
 }
 
 // For a random sequence of operator requests, the audit log records each change
-// and each rejection exactly once, and nothing else. A GET for something that does
-// not exist is not a rejection.
+// and each rejection exactly once. It does not record idempotent replays, successful
+// GETs, or a GET for something that does not exist.
 func TestEachRequestIsAuditedOnce(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
@@ -160,7 +160,7 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 		if rejected {
 			rejections++
 			outcome = string(got.problem(t).Code)
-			changed = changed && outcome != string(api.ApprovalCodeWrong) // a wrong code updates the attempt count
+			changed = changed && outcome != string(api.ApprovalCodeWrong) // a wrong approval code counts an attempt
 		}
 		switch {
 		case got.StatusCode >= 500, got.StatusCode >= 400 && changed, method == "GET" && changed:

@@ -49,8 +49,8 @@ func (s *Server) closeWhenDraining(next http.Handler) http.Handler {
 	})
 }
 
-// isHealthCheck reports whether r is for an endpoint that every listener serves, for
-// load balancers.
+// isHealthCheck reports whether r is a liveness or readiness check, which every
+// listener serves.
 func isHealthCheck(r *http.Request) bool {
 	return r.URL.Path == api.Readyz.Path || r.URL.Path == api.Healthz.Path
 }

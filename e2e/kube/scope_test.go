@@ -166,7 +166,8 @@ func (f *fixture) signal(s syscall.Signal) {
 func TestConfidentialValuesStayInCluster(t *testing.T) {
 	f := newFixture(t, withInterception)
 	f.kube.Apply(
-		kubetest.ConfigMap(f.shop, "web"), kubetest.Secret(f.shop, "web").Set("stringData.password", kubetest.Marker))
+		kubetest.ConfigMap(f.shop, "web"),
+		kubetest.Secret(f.shop, "web").Set("stringData.password", kubetest.FakeCredential))
 	f.joinAndSync()
 	f.kube.Apply(kubetest.Pod(f.shop, "in-a-delta"))
 	f.waitForSync(fullScope)
@@ -179,7 +180,7 @@ func TestConfidentialValuesStayInCluster(t *testing.T) {
 	for place, text := range map[string]string{
 		"the agent's traffic": traffic, "the server's data": stored, "the pod's log": f.release.Pod.Stderr(),
 	} {
-		for _, unwanted := range []string{kubetest.Marker, "last-applied-configuration", "DATABASE_PASSWORD"} {
+		for _, unwanted := range []string{kubetest.FakeCredential, "last-applied-configuration", "DATABASE_PASSWORD"} {
 			f.expectOmits(place, text, unwanted)
 		}
 	}

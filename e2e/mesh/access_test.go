@@ -48,7 +48,7 @@ func TestOnlyCurrentPeersHaveAccess(t *testing.T) {
 		f.Beckon("node", "label", "home", "site=b")
 		otherClient.waitFor("http://shop.test", "200 1 ")
 		wait.For(t, "home to confirm", func() error { return f.checkPending("vps") })
-		f.wantMatch("beckon mesh status", f.meshStatus(), `(?m)^peers not confirmed by: +vps$`)
+		f.wantMatch("beckon mesh status", f.meshStatus(), `(?m)^changes not applied on: +vps$`)
 		wantPackets(vps, home, homeIP, false)
 		c.want("http://shop.test", "50[23]")
 

@@ -2,11 +2,11 @@ package kubetest
 
 import "fmt"
 
-// Marker is a fake credential that tests search for to detect leaks. The builders
+// FakeCredential is a value that tests search for to detect leaks. The builders
 // put it in every place where real objects hold values that must not leave a
 // cluster, such as annotations, environment variables, arguments, parameters and
 // status messages.
-const Marker = "kubetest-confidential-7f3a9c"
+const FakeCredential = "kubetest-confidential-7f3a9c"
 
 // Image is the image of the first container in every pod and pod template.
 const Image = "registry.example.com/shop/web:1.4.2"
@@ -29,7 +29,7 @@ func newObject(kind, namespace, name string) Object {
 func appliedObject(kind, namespace, name string, fields Object) Object {
 	o := newObject(kind, namespace, name).
 		Set("metadata.labels", Object{"app": name}).
-		Set("metadata.annotations", Object{"example.com/api-key": Marker})
+		Set("metadata.annotations", Object{"example.com/api-key": FakeCredential})
 	for field, value := range fields {
 		o.Set(field, value)
 	}
@@ -60,7 +60,7 @@ func fieldSet(value any) Object {
 }
 
 func readyCondition() []Object {
-	return []Object{{"type": "Ready", "status": "True", "lastTransitionTime": timestamp, "message": Marker}}
+	return []Object{{"type": "Ready", "status": "True", "lastTransitionTime": timestamp, "message": FakeCredential}}
 }
 
 // OneOfEach returns one object of every kind that an inventory collects. All but the
@@ -87,7 +87,8 @@ func Node(name string) Object {
 			},
 			"nodeInfo": Object{
 				"kubeletVersion": Version, "osImage": "Debian GNU/Linux 13 (trixie)", "architecture": "amd64",
-				"operatingSystem": "linux", "containerRuntimeVersion": "containerd://2.2.0", "machineID": Marker,
+				"operatingSystem": "linux", "containerRuntimeVersion": "containerd://2.2.0",
+				"machineID": FakeCredential,
 			},
 		},
 	}).Set("metadata.labels", Object{"kubernetes.io/hostname": name, "node-role.kubernetes.io/control-plane": ""})
@@ -97,7 +98,7 @@ func Node(name string) Object {
 func StorageClass(name string) Object {
 	return appliedObject("StorageClass", "", name, Object{
 		"provisioner": "csi.example.com", "reclaimPolicy": "Delete", "volumeBindingMode": "WaitForFirstConsumer",
-		"parameters": Object{"password": Marker},
+		"parameters": Object{"password": FakeCredential},
 	})
 }
 
@@ -113,17 +114,18 @@ func Namespace(name string) Object {
 
 func podSpec(restartPolicy string) Object {
 	container := func(name, image string, port int) Object {
-		env := []Object{{"name": "DATABASE_PASSWORD", "value": Marker}}
+		env := []Object{{"name": "DATABASE_PASSWORD", "value": FakeCredential}}
 		for i := range 18 {
-			env = append(env, Object{"name": fmt.Sprintf("SETTING_%02d", i), "value": Marker})
+			env = append(env, Object{"name": fmt.Sprintf("SETTING_%02d", i), "value": FakeCredential})
 		}
 		return Object{
 			"name": name, "image": image, "env": env,
-			"command": []string{"/bin/" + name, Marker}, "args": []string{"--token=" + Marker},
+			"command": []string{"/bin/" + name, FakeCredential}, "args": []string{"--token=" + FakeCredential},
 			"ports":     []Object{{"containerPort": port, "protocol": "TCP"}},
 			"resources": Object{"requests": Object{"cpu": "100m", "memory": "128Mi"}},
 			"readinessProbe": Object{"httpGet": Object{
-				"path": "/ready", "port": port, "httpHeaders": []Object{{"name": "Authorization", "value": Marker}},
+				"path": "/ready", "port": port,
+				"httpHeaders": []Object{{"name": "Authorization", "value": FakeCredential}},
 			}},
 		}
 	}
@@ -140,7 +142,7 @@ func Pod(namespace, name string) Object {
 		return Object{
 			"name": name, "image": image, "ready": true, "started": true, "restartCount": 1,
 			"state":     Object{"running": Object{"startedAt": timestamp}},
-			"lastState": Object{"terminated": Object{"exitCode": 1, "reason": "Error", "message": Marker}},
+			"lastState": Object{"terminated": Object{"exitCode": 1, "reason": "Error", "message": FakeCredential}},
 		}
 	}
 	return appliedObject("Pod", namespace, name, Object{
@@ -216,7 +218,7 @@ func Ingress(namespace, name string) Object {
 			"ingressClassName": name,
 			"tls":              []Object{{"hosts": []string{host}, "secretName": name + "-tls"}},
 			"rules": []Object{{"host": host, "http": Object{"paths": []Object{{
-				"path": "/" + Marker, "pathType": "Prefix",
+				"path": "/" + FakeCredential, "pathType": "Prefix",
 				"backend": Object{"service": Object{"name": name, "port": Object{"number": 80}}},
 			}}}}},
 		},
@@ -238,7 +240,7 @@ func Secret(namespace, name string) Object {
 	return newObject("Secret", namespace, name).Set("type", "Opaque")
 }
 
-// ConfigMap returns a ConfigMap that contains [Marker].
+// ConfigMap returns a ConfigMap that contains [FakeCredential].
 func ConfigMap(namespace, name string) Object {
-	return appliedObject("ConfigMap", namespace, name, Object{"data": Object{"password": Marker}})
+	return appliedObject("ConfigMap", namespace, name, Object{"data": Object{"password": FakeCredential}})
 }

@@ -182,8 +182,8 @@ func TestBuilders(t *testing.T) {
 	var got, want []string
 	for _, o := range OneOfEach("shop") {
 		got = append(got, o.Kind())
-		if !strings.Contains(string(encode(o)), Marker) {
-			t.Errorf("%s does not contain the marker", o.Kind())
+		if !strings.Contains(string(encode(o)), FakeCredential) {
+			t.Errorf("%s does not contain FakeCredential", o.Kind())
 		}
 	}
 	for _, info := range api.KubeKinds() {

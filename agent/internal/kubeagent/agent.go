@@ -1,6 +1,7 @@
 // Package kubeagent implements the agent for Kubernetes clusters. It shares the
 // join, HTTP client, heartbeat, nudge and configuration code of the agent for
-// machines, stores its identity in a Secret and runs the inventory instead of apps.
+// machines. It stores its identity in a Secret and, instead of running apps, reports an
+// inventory of the cluster's resources.
 // See PROTOCOL.md, "Kubernetes clusters" and ADR 51.
 package kubeagent
 
@@ -55,8 +56,8 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The chart always mounts the proxy's CA at the same path, so only the contents
-	// show a change. There is no file if the value is empty or "system".
+	// The Helm chart always mounts the proxy's CA at the same path, so hash the file's
+	// contents to detect a new CA. There is no file if ProxyCA is empty or "system".
 	proxyCA, _ := os.ReadFile(cfg.Network.ProxyCA)
 	return &Agent{
 		cfg: cfg, log: log, level: level, jitter: retry.NewJitter(0), network: network, kube: kube,
@@ -104,9 +105,10 @@ func (a *Agent) run(ctx context.Context) error {
 		a.warnUnsaved(store.Revoke(revocation))
 		return revokedError(revocation)
 	case errors.Is(err, api.NodeUnknown):
-		return a.reject(store, "the server does not know this cluster", err, "to join again, "+a.cfg.upgradeHint())
+		return a.recordRejection(store, "the server does not know this cluster", err,
+			"to join again, "+a.cfg.upgradeHint())
 	case rejectsIdentity(err):
-		return a.reject(store, "the server rejected this cluster's certificate", err,
+		return a.recordRejection(store, "the server rejected this cluster's certificate", err,
 			"to join again, "+replaceHint(id.Name))
 	}
 	return err

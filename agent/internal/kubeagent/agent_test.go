@@ -152,6 +152,8 @@ func TestClusterInfoRecoversFromAnOutage(t *testing.T) {
 		go info.Run(t.Context())
 		time.Sleep(infoRetryInterval + time.Second)
 		want := info.current()
+		// A hello is the heartbeat field that describes the node ([api.Hello]). TakeHello
+		// reports whether one was requested for the next heartbeat.
 		if want.Version != kubetest.Version || want.UID == "" || !info.heartbeat.TakeHello() {
 			t.Fatalf("info = %+v, want the UID, the version and a hello", want)
 		}

@@ -17,7 +17,7 @@ import (
 type Config struct {
 	Server string // https://host:port of the agent listener or a relay
 	Token  string // join token; may be empty once the cluster has joined
-	Pin    string // CA pin; used only to join
+	Pin    string // SHA-256 pin of the server's CA; used only to join
 	Tier   int    // highest access tier that the Helm release allows
 
 	Namespace      string // of the Helm release and the Secret

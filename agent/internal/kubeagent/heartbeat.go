@@ -21,7 +21,7 @@ type heartbeatAgent struct {
 	store    *kubestate.Store
 	stop     context.CancelCauseFunc // stops the agent with an error
 
-	connected   chan struct{} // closed once the server has accepted a hello
+	connected   chan struct{} // closed once the server has accepted a heartbeat with an [api.Hello]
 	connectOnce sync.Once
 }
 

@@ -12,7 +12,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// machineIDSalt separates the IDs of clusters from those of machines.
+// machineIDSalt is hashed with a cluster's UID to form the machine ID that it joins
+// with, so that the ID cannot equal that of a real machine.
 const machineIDSalt = "beckon-cluster:v1"
 
 // defaultName returns the host name that a cluster reports. It becomes the node's
@@ -51,7 +52,7 @@ func (a *Agent) join(ctx context.Context, store *kubestate.Store) error {
 		a.warnUnsaved(store.Update(func(s *kubestate.State) { s.IgnoredSettings = a.settingsHash }))
 		return nil
 	case err != nil:
-		return a.reject(store, "cannot join", err, a.joinHint(err))
+		return a.recordRejection(store, "cannot join", err, a.joinHint(err))
 	}
 	if err := a.retryKube(ctx, func() error { return store.CompleteJoin(id, tokenHash) }); err != nil {
 		return err
@@ -91,7 +92,7 @@ func (a *Agent) joinHint(err error) string {
 	_, fromAPI := errors.AsType[*api.Error](err)
 	switch {
 	case errors.Is(err, api.MachineEnrolled):
-		return "" // the server's message has the command, with the cluster's name
+		return "" // the server's message already includes the command to run
 	case fromAPI:
 		return "to use another token, " + a.cfg.upgradeHint()
 	}

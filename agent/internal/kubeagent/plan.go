@@ -46,8 +46,9 @@ func rejectsIdentity(err error) bool {
 		errors.Is(err, api.CertificateInvalid)
 }
 
-// reject records a rejection for the next start and returns the error to exit with.
-func (a *Agent) reject(store *kubestate.Store, summary string, cause error, fix string) error {
+// recordRejection saves a rejection, so that a restarted agent with the same settings
+// does not contact the server for rejectionDelay. It returns the error to exit with.
+func (a *Agent) recordRejection(store *kubestate.Store, summary string, cause error, fix string) error {
 	r := kubestate.Rejection{
 		Settings: a.settingsHash, At: time.Now().UTC(),
 		Message: summary + ": " + status.FormatError(cause),

@@ -105,8 +105,9 @@ func (a *Agent) loadNode(store *kubestate.Store) *state.Node {
 	return state.NewNode(store, &id, cached, a.log)
 }
 
-// configCursor passes the config cursor to the config syncer. The Kubernetes agent
-// has no other loop that is driven by a cursor.
+// configCursor passes the config cursor, a value from the server that changes when the
+// node's config does, to the config syncer. The Kubernetes agent has no other loop that
+// is driven by a cursor.
 type configCursor struct{ config *docsync.Syncer }
 
 func (c configCursor) ObserveCursors(cursors api.Cursors) { c.config.ObserveCursor(cursors.Config) }

@@ -53,8 +53,9 @@ cluster was revoked; run "helm upgrade" with a new token to join again.`,
 				Usage: "SHA-256 `FINGERPRINT` of the fleet CA; required to join",
 			},
 			&urfave.IntFlag{
-				Name: "tier", EnvVars: []string{"BECKON_TIER"}, DefaultText: "0",
-				Usage: "Maximum access `TIER`: 0 (cluster identity), 1 (adds infrastructure) or 2 (adds workloads)",
+				Name: "tier", EnvVars: []string{"BECKON_TIER"},
+				Usage: "Maximum access `TIER`: 0 (cluster identity; the default), 1 (adds infrastructure) " +
+					"or 2 (adds workloads)",
 			},
 			&urfave.StringFlag{
 				Name: "namespace", Value: api.DefaultKubeNamespace, EnvVars: []string{"BECKON_NAMESPACE"},

@@ -12,7 +12,7 @@ import (
 
 // encode returns r in JSON, with its lists and labels shortened to fit in
 // [api.MaxKubeResourceBytes]. It fails if the server would reject the resource,
-// because that would block the whole inventory.
+// because one invalid resource makes the server reject the whole inventory update.
 func encode(r api.KubeResource) (string, error) {
 	if !r.Valid() {
 		return "", errors.New("invalid name or namespace")

@@ -8,7 +8,8 @@ import (
 	"github.com/beckon-fleet/beckon/api"
 )
 
-// maxSelectorTerms keeps URLs below the common limit of 8 KiB.
+// maxSelectorTerms limits the namespaces in a field selector, to keep request URLs
+// below the common limit of 8 KiB.
 const maxSelectorTerms = 64
 
 // A filter omits the objects of one kind that belong to excluded namespaces.

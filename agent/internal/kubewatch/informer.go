@@ -31,8 +31,8 @@ const (
 	watchTimeout  = 15 * time.Second
 
 	// An informer's last failure is cleared once a watch has been open this long.
-	// Opening the watch is not enough, because the API server reports some errors
-	// as its first event.
+	// It is not cleared as soon as the watch opens, because the API server reports
+	// some errors as the watch's first event.
 	recoveryDelay = time.Second
 )
 
@@ -119,7 +119,7 @@ func (in *informer) watch(ctx context.Context, options metav1.ListOptions) (watc
 	requestCtx, cancel := context.WithTimeout(ctx, watchDuration+watchTimeout)
 	openTimer := time.AfterFunc(watchTimeout, cancel)
 	source, err := in.client.Watch(requestCtx, options)
-	// client-go returns an empty watch instead of a timeout or a connection reset.
+	// client-go returns an empty watch and no error after a timeout or a connection reset.
 	if !openTimer.Stop() || reflect.TypeOf(source) == reflect.TypeOf(watch.NewEmptyWatch()) {
 		err = errNoResponse
 	}

@@ -145,7 +145,8 @@ func TestViewFollowsScope(t *testing.T) {
 		if synctest.Wait(); len(f.server.Requests()) > 0 {
 			t.Errorf("requests without a scope: %v", f.server.Requests())
 		}
-		// With this many names, the field selector omits shop.
+		// These names fill the field selector, so shop does not fit in it when appended.
+		// The API server then returns the objects in shop, and the watcher must drop them.
 		var many []string
 		for i := range maxSelectorTerms {
 			many = append(many, fmt.Sprint("a", i))
@@ -171,7 +172,7 @@ func TestViewFollowsScope(t *testing.T) {
 			for _, o := range objects {
 				key := keyOfObject(o)
 				data, ok := view.Resources[key]
-				if ok != scope.Includes(key) || strings.Contains(data, kubetest.Marker) {
+				if ok != scope.Includes(key) || strings.Contains(data, kubetest.FakeCredential) {
 					t.Errorf("scope %+v: %v = %q", scope, key, data)
 				}
 			}
@@ -200,7 +201,7 @@ func TestOnlyChangesToCollectedFieldsAreSignaled(t *testing.T) {
 		pod := kubetest.Pod("shop", "a")
 		f.server.Apply(pod)
 		f.setScope(scopeWithOnly(api.CollectorPods))
-		f.notified()
+		f.notified() // discard the signal from the initial list
 		f.server.Apply(pod.Set("metadata.annotations.note", "x"), kubetest.Pod("shop", "invalid name"))
 		f.server.SendBookmarks()
 		if time.Sleep(2 * watchDuration); f.notified() {
@@ -326,10 +327,10 @@ func TestCollectorFailsAndRecovers(t *testing.T) {
 		"watches throttled":      {func(f *fixture) func() { return f.rejectWatches(429) }, "HTTP 429"},
 		"error event": {func(f *fixture) func() {
 			return f.stubWatchBody(`{"type": "ERROR", "object": {"kind": "Status", "apiVersion": "v1",
-				"status": "Failure", "code": 500, "message": "` + kubetest.Marker + `"}}`)
+				"status": "Failure", "code": 500, "message": "` + kubetest.FakeCredential + `"}}`)
 		}, "HTTP 500"},
 		"undecodable event": {func(f *fixture) func() {
-			return f.stubWatchBody(`{"type": "ADDED", "object": {"password": "` + kubetest.Marker + `"}}`)
+			return f.stubWatchBody(`{"type": "ADDED", "object": {"password": "` + kubetest.FakeCredential + `"}}`)
 		}, "invalid or incomplete"},
 		"connection closed before the response": {func(f *fixture) func() {
 			return f.stubWatches(func(*http.Request) (*http.Response, error) { return nil, io.EOF })
@@ -353,7 +354,8 @@ func TestCollectorFailsAndRecovers(t *testing.T) {
 				time.Sleep(watchTimeout)
 				f.wantStateFor(api.CollectorFailing, tt.want, retryTime)
 				f.wantNames("a")
-				if view := f.View(); !view.Complete || strings.Contains(view.Collectors[0].Error, kubetest.Marker) {
+				if view := f.View(); !view.Complete ||
+					strings.Contains(view.Collectors[0].Error, kubetest.FakeCredential) {
 					t.Errorf("complete = %v, collector = %+v", view.Complete, view.Collectors[0])
 				}
 
@@ -362,7 +364,8 @@ func TestCollectorFailsAndRecovers(t *testing.T) {
 				time.Sleep(2 * retryTime) // client-go also caches the token for a minute
 				f.wantStateFor(api.CollectorRunning, "", 0)
 				f.wantNames("a", "b")
-				if logs := f.logs.String(); strings.Count(logs, "\n") != 2 || strings.Contains(logs, kubetest.Marker) {
+				if logs := f.logs.String(); strings.Count(logs, "\n") != 2 ||
+					strings.Contains(logs, kubetest.FakeCredential) {
 					t.Errorf("log = %s, want one failure and one recovery without object data", logs)
 				}
 			})

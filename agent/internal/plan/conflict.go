@@ -39,8 +39,9 @@ func conflicts(app desired.App, slot desired.Slot, old Instance) bool {
 // old instances of its service are running.
 func StartsFirst(app desired.App, slot desired.Slot) bool {
 	service := app.Pending.Spec.Services[slot.Service]
-	// An anonymous volume that the image declares is a writable mount that the spec does
-	// not show. The key of an anonymous volume is SERVICE.REPLICA:PATH.
+	// By default, a service with a writable mount stops its old instance first. That
+	// includes an anonymous volume that the image declares, which the spec does not
+	// show. The key of an anonymous volume is SERVICE.REPLICA:PATH.
 	isAnonymous := func(key string) bool { return strings.HasPrefix(key, slot.Name()+":") }
 	if service.UpdateOrder == "" && app.Current != nil && slices.ContainsFunc(app.Current.Volumes, isAnonymous) {
 		return false
@@ -97,8 +98,9 @@ func mountsConflict(prevSpec, spec api.AppSpec, from, to string) bool {
 }
 
 // canReplaceSource reports whether a container with the mount outer can replace the
-// source of inner with a symlink. The engine would follow it on the host at the
-// next start, including an automatic restart by the engine.
+// source of inner with a symlink. The container engine would follow that symlink on
+// the host the next time it starts the container with the mount inner, even in an
+// automatic restart.
 func canReplaceSource(outer, inner api.Mount) bool {
 	return outer.Type == api.MountFile && inner.Type == api.MountFile && !outer.ReadOnly &&
 		outer.Source != inner.Source && api.PathContains(outer.Source, inner.Source)

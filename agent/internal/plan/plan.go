@@ -34,8 +34,8 @@ type Step struct {
 // Plan returns the steps that are possible now. Steps for different replicas
 // may run concurrently. The caller observes and plans again until none remain.
 //
-// While a revision is pending, old instances are stopped as late as possible
-// and are not removed, so that they can be restored.
+// While a revision is pending (being deployed), old instances are stopped as late as
+// possible and are not removed, so that they can be restored if the deploy fails.
 func Plan(app desired.App, o Observed) []Step {
 	if !app.Managed() {
 		return nil
@@ -90,8 +90,8 @@ func (p *planner) addForInstance(action Action, inst Instance, reason string) {
 	}
 }
 
-// restartUnmanagedInstances restarts the unmanaged instances that a failed deploy stopped
-// while trying to replace them.
+// restartUnmanagedInstances restarts the unmanaged instances (those for which the agent
+// has no desired state) that a failed deploy stopped while trying to replace them.
 func (p *planner) restartUnmanagedInstances() {
 	for _, inst := range p.observed.Instances {
 		if len(p.old) == 0 && p.app.Inherited[inst.ID] && !inst.Up() {
@@ -109,7 +109,7 @@ func (p *planner) planSlot(slot desired.Slot, status Status) {
 		p.add(Wait, slot, status.Message)
 	case status.Phase == Failed:
 		p.add(Fail, slot, status.Message)
-	case !slot.Stopped || !exists:
+	case !slot.Stopped || !exists: // nothing to do
 	case inst.Up() && p.dependentIsStopping(slot.Service):
 		p.add(Wait, slot, "waiting for dependent services to stop")
 	case p.app.Removing:

@@ -23,7 +23,7 @@ type PortUsage struct {
 	BoundByApp []api.Port            // bound by the app's running instances
 	Reserved   []api.Port            // assigned to other apps, running or not
 	Active     map[string][]api.Port // the part of Reserved that is in use, by app
-	Seed       int                   // nonnegative offset at which to start searching
+	Seed       int                   // nonnegative offset at which to start searching for a free port
 }
 
 // Slots returns a slot (the desired state of one replica) for every replica in spec,

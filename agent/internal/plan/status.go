@@ -18,16 +18,17 @@ const (
 	defaultMinReady     = 3 * time.Second
 	defaultReadyTimeout = 5 * time.Minute
 	defaultJobTimeout   = 15 * time.Minute
-	// crashTolerance is how long a service may keep crashing when the other
-	// services of its app are already up.
+	// crashTolerance is how long a service may keep crashing before it counts as
+	// failed, if the other services of its app are already up.
 	crashTolerance = 20 * time.Second
 )
 
 // Observed is the actual state of an app.
 type Observed struct {
 	Instances []Instance
-	BootID    string            // the boot ID of the target revision's runtime
-	Errors    map[string]string // why the last create or start failed, by slot name
+	// BootID changes whenever the machine or the app's container engine restarts.
+	BootID string
+	Errors map[string]string // why the last create or start failed, by slot name
 }
 
 // Instance is an instance together with its recent history.
@@ -73,8 +74,9 @@ type Status struct {
 	State   api.InstanceState
 	Health  api.InstanceHealth
 	Message string // why it is not ready; may contain secrets
-	// ChecksPass is true if the slot meets Compose's depends_on condition
-	// service_healthy.
+	// ChecksPass is true if the instance is running and passes its health check and its
+	// configured readiness probe, where it has them. Services that depend on this one
+	// with the Compose condition service_healthy wait for it to be true.
 	ChecksPass bool
 }
 
@@ -90,7 +92,10 @@ func Assess(rev *desired.Revision, slot desired.Slot, o Observed) Status {
 		return Status{Phase: Stopped, State: api.InstanceStopped}
 	case !exists:
 		return needsStart(slot, o, "instance does not exist")
-	case inst.State == workload.Created, slot.ObsoleteRun == desired.RunID(inst.Instance),
+	case inst.State == workload.Created,
+		// A request to start or restart the instance stores its run ID in ObsoleteRun.
+		// Every start changes the ID, so a match means that the request is still pending.
+		slot.ObsoleteRun == desired.RunID(inst.Instance),
 		namespaceOwnerReplaced(rev, slot, o), namespaceOwnerRestarted(rev, inst, o):
 		return needsStart(slot, o, "waiting to start")
 	case inst.State == workload.Exited:
@@ -122,7 +127,7 @@ func assessExited(rev *desired.Revision, slot desired.Slot, inst Instance, o Obs
 	case succeeded && rev.Spec.IsJob(slot.Service):
 		return Status{Phase: Completed, State: api.InstanceCompleted}
 	case policy == api.RestartAlways, policy == api.RestartUnlessStopped, inst.Error != "",
-		slot.BootID != o.BootID && !slot.Crashed:
+		slot.BootID != o.BootID && !slot.Crashed: // stopped by a reboot or an engine restart
 		return needsStart(slot, o, DescribeExit(inst.Instance))
 	case succeeded && !slot.WasReady && slices.Contains(rev.LongRunning, slot.Service):
 		return Status{Phase: Failed, State: api.InstanceFailed, Message: DescribeExit(inst.Instance) +
@@ -143,15 +148,16 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observe
 	}
 	service := rev.Spec.Services[slot.Service]
 	p, hasProbe := probe.For(service)
-	explicit := hasProbe && !p.Implicit
-	hasExplicitCheck := explicit || inst.Health != ""
+	hasExplicitProbe := hasProbe && !p.Implicit
+	hasExplicitCheck := hasExplicitProbe || inst.Health != ""
 	minReady := time.Duration(service.MinReadyS) * time.Second
 	if minReady == 0 && !hasExplicitCheck && !hasProbe {
 		minReady = defaultMinReady
 	}
 	status := Status{
 		Phase: Starting, State: api.InstanceRunning, Health: api.HealthStarting,
-		ChecksPass: cmp.Or(inst.Health, api.Healthy) == api.Healthy && (!explicit || inst.Probe.Health == api.Healthy),
+		ChecksPass: cmp.Or(inst.Health, api.Healthy) == api.Healthy &&
+			(!hasExplicitProbe || inst.Probe.Health == api.Healthy),
 	}
 	switch {
 	case rev.Spec.IsJob(slot.Service):
@@ -159,15 +165,15 @@ func assessUp(rev *desired.Revision, slot desired.Slot, inst Instance, o Observe
 	case inst.Health == api.Unhealthy:
 		status.Health = api.Unhealthy
 		status.Message = strings.TrimSuffix("health check is failing: "+inst.HealthOutput, ": ")
-		// An instance that was ready before may recover once a dependency is back. An
-		// instance that starts slowly may need longer than its image's health check
-		// allows.
+		// Fail at once, with two exceptions. An instance that was ready before may
+		// recover once a dependency is back. A service that sets a ready timeout may
+		// need longer to start than its image's health check allows.
 		if !slot.WasReady && service.ReadyTimeoutS == 0 {
 			status.Phase = Failed
 		}
 	case inst.Health == api.HealthStarting:
 		status.Message = "waiting for the health check"
-	case (explicit || hasProbe && !slot.WasReady) && inst.Probe.Health != api.Healthy:
+	case (hasExplicitProbe || hasProbe && !slot.WasReady) && inst.Probe.Health != api.Healthy:
 		status.Health = cmp.Or(inst.Probe.Health, api.HealthStarting)
 		status.Message = "readiness probe: " + cmp.Or(inst.Probe.Message, "no result yet")
 	case !slot.WasReady && inst.Uptime < minReady:
@@ -210,8 +216,10 @@ func readyTimeout(rev *desired.Revision, inst Instance) time.Duration {
 	return defaultReadyTimeout + minReady
 }
 
-// OwnerIDs returns the IDs of the existing instances whose network, PID or IPC
-// namespace the given service shares. The keys are those instances' service names.
+// OwnerIDs returns the instance IDs of a service's namespace owners, by service name.
+// A namespace owner is another service whose network, PID or IPC namespace this one
+// joins, as with "network_mode: service:NAME". The ID is that of the owner's first
+// replica. Owners without an instance are omitted.
 func OwnerIDs(rev *desired.Revision, service string, o Observed) map[string]string {
 	owners := rev.Spec.Services[service].NamespaceOwners()
 	if len(owners) == 0 {

@@ -13,7 +13,7 @@ import (
 type Traffic struct {
 	Instances []Instance
 	Starting  bool   // another instance is expected to become ready
-	Message   string // why an instance is left out; may contain secrets
+	Message   string // why an instance receives no requests; may contain secrets
 }
 
 // RouteTraffic selects the instances of a service that should receive requests.
@@ -55,7 +55,7 @@ func canServe(app desired.App, slot desired.Slot, inst Instance) bool {
 
 // Aliases returns the port aliases that an app needs once its pending revision is
 // current. An alias forwards requests from an old port to its replacement, for
-// gateways that have not received the new routes yet.
+// gateways (nodes that proxy requests to this one) that do not have the new routes yet.
 //
 // An old port gets an alias if no route uses it anymore, and those of its routes that
 // still exist all point to the same new port. No alias is needed if the service has a

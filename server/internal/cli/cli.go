@@ -16,7 +16,7 @@ func NewApp() *urfave.App {
 		Usage:   "Deploy and manage software on machines behind NAT and proxies",
 		Version: version.String(),
 		Description: `Run "beckon server", "beckon backup FILE", "beckon restore" and "beckon check" on the
-server host. The other commands use the API of the server that you saved with
+server host. Most other commands use the API of the server that you saved with
 "beckon login". In scripts, set BECKON_URL and BECKON_TOKEN instead, and
 BECKON_CA_SHA256 to trust the fleet CA by its fingerprint. Flags override the
 environment, which overrides the saved login (the current context).`,

@@ -1,5 +1,5 @@
 // Package cli implements the commands of the beckon binary, which [NewApp] lists.
-// Most are clients of the operator API. The exceptions use package servercli, which
+// Most are clients of the operator API. The others use package servercli, which
 // runs the server and lets "beckon backup FILE", "beckon restore" and "beckon check"
 // (in backup.go) access the server's data directly.
 //

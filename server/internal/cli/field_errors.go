@@ -24,9 +24,9 @@ var flagsByField = map[string]string{
 
 var fieldErrorPattern = regexp.MustCompile(`^([a-z_]+)(: | must )`)
 
-// nameFlagInError rewrites a validation error such as "acme_email: must be ..." to name
+// replaceFieldWithFlag rewrites a validation error such as "acme_email: must be ..." to name
 // the flag that set the field. JSON output keeps the server's text.
-func (inv *invocation) nameFlagInError(err error) {
+func (inv *invocation) replaceFieldWithFlag(err error) {
 	e, ok := errors.AsType[*api.Error](err)
 	if !ok || e.Code != api.Invalid || inv.json {
 		return

@@ -47,7 +47,7 @@ func apiAction(fn func(context.Context, *invocation) error) urfave.ActionFunc {
 		}
 		defer inv.client.HTTP.CloseIdleConnections()
 		err := inv.run(c.Context, fn)
-		inv.nameFlagInError(err)
+		inv.replaceFieldWithFlag(err)
 		if _, mismatch := errors.AsType[*client.PinError](err); mismatch && inv.target.Name != "" {
 			if apiclient.EnvPin(inv.target.URL) != "" {
 				return cmdline.WithHint(err, apiclient.PinEnv+" overrides the saved fingerprint; update or unset it")

@@ -21,8 +21,8 @@ func meshCommand() *urfave.Command {
 	return &urfave.Command{
 		Name:  "mesh",
 		Usage: "Inspect and configure the WireGuard mesh",
-		Description: `The mesh lets a gateway, a node with a public address, serve the routes of apps on
-nodes behind NAT:
+		Description: `The mesh lets a gateway (a node with a public address) forward HTTP requests to
+apps on nodes behind NAT:
 
   beckon node set vps --mesh-gateway
   beckon node set home --mesh`,
@@ -75,12 +75,12 @@ func showMeshStatus(ctx context.Context, inv *invocation) (err error) {
 	if s.Nodes, err = inv.meshNodes(ctx, name); err != nil {
 		return err
 	}
-	// A gateway with labels serves only the nodes that match them, so a node may have no
+	// A gateway with a label selector serves only matching nodes, so a node may have no
 	// gateway. Detecting that requires the full list of tunnels.
-	hasLabels := slices.ContainsFunc(values(s.Nodes), func(n api.NodeMesh) bool {
+	hasSelector := slices.ContainsFunc(values(s.Nodes), func(n api.NodeMesh) bool {
 		return len(n.Settings.GatewayLabels) > 0
 	})
-	allTunnels := name != "" || inv.json || inv.Bool("all") || hasLabels
+	allTunnels := name != "" || inv.json || inv.Bool("all") || hasSelector
 	if allTunnels {
 		s.Tunnels, err = inv.meshTunnels(ctx, name, "", math.MaxInt)
 	} else {
@@ -159,7 +159,7 @@ func meshSummaryFields(mesh api.Mesh, nodes []api.NodeMesh) []field {
 		})},
 	}
 	if len(pending) > 0 {
-		fields = append(fields, field{"peers not confirmed by", formatNodes(pending, len(pending))})
+		fields = append(fields, field{"changes not applied on", formatNodes(pending, len(pending))})
 	}
 	return fields
 }

@@ -206,7 +206,7 @@ func TestMeshStatus(t *testing.T) {
 		"nodes:                   1 of 2 ready",
 		"gateways:                vps",
 		"tunnels:                 1 connected, 1 unreachable",
-		"peers not confirmed by:  old",
+		"changes not applied on:  old",
 		"",
 		"NODE  ROLE                ADDRESS     ENDPOINT         PRESENCE  STATUS                     PEERS  MESSAGE",
 		"shop  member              198.19.0.1  -                online    not ready (RangeConflict)  -      "+

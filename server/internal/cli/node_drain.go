@@ -40,7 +40,7 @@ func drainNode(ctx context.Context, inv *invocation) error {
 			return cmdline.WithHint(err, backgroundHint(statusCmd))
 		}
 		if drainInterrupted(update.Node) {
-			return cmdline.Failedf("the drain stopped because node %s is %s", name, statusWithAvailability(update.Node))
+			return drainInterruptedError(name, update.Node)
 		}
 	}
 	state, hint := "is draining", "the node is still draining; to undo that, run: beckon node uncordon "+name
@@ -98,4 +98,12 @@ func (inv *invocation) awaitDrain(ctx context.Context, limit waitLimit, update *
 // drainInterrupted reports whether a draining node was uncordoned or revoked.
 func drainInterrupted(n api.Node) bool {
 	return n.Availability != api.Draining || n.Status != api.StatusActive
+}
+
+// drainInterruptedError explains which change to the node interrupted its drain.
+func drainInterruptedError(name string, n api.Node) error {
+	if n.Status == api.StatusActive && n.Availability != api.Cordoned {
+		return cmdline.Failedf("the drain stopped because node %s was uncordoned", name)
+	}
+	return cmdline.Failedf("the drain stopped because node %s is %s", name, statusWithAvailability(n))
 }

@@ -41,7 +41,7 @@ func TestDeploySummarizesManyNodes(t *testing.T) {
 	stub(f, api.ListRolloutNodes, api.Page[api.RolloutNode]{Items: []api.RolloutNode{{Node: "c"}}, Next: "more"})
 	code, out, errOut := f.run("deploy web")
 	if code != 1 || len(out+errOut) > 2000 || len(f.requests) != 5 {
-		t.Errorf("exit %d after requests %q, want 1 after five, and a screen of output:\n%s%s",
+		t.Errorf("exit code %d, requests %q; want exit code 1, 5 requests and at most 2000 bytes of output:\n%s%s",
 			code, f.requests, out, errOut)
 	}
 	checkContains(t, out, "a, b and 98 more: out of memory\n", "c and 6 more: offline; will catch up")
@@ -184,10 +184,11 @@ func TestDrainFailsIfNodeIsUncordoned(t *testing.T) {
 	stub(f, api.ListNodeApps, api.Page[api.NodeApp]{})
 	stub(f, api.GetNode, node)
 	code, out, errOut := f.run("node drain web-1")
-	checkOutput(t, "node drain", code, out, errOut, 1, "", "beckon: the drain stopped because node web-1 is active\n")
+	checkOutput(t, "node drain", code, out, errOut, 1, "",
+		"beckon: the drain stopped because node web-1 was uncordoned\n")
 }
 
-func TestRestoredRolloutSuggestsFleetResume(t *testing.T) {
+func TestRolloutPausedByServerRestoreSuggestsFleetResume(t *testing.T) {
 	f, r := newFakeServer(t), largeRollout(api.RolloutPaused, nil)
 	r.NeedsFleetResume = true
 	stub(f, api.GetRollout, r)

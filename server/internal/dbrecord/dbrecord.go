@@ -25,11 +25,15 @@ type Record struct {
 	// restore or import succeeds. Apps cannot link to it in the meantime.
 	AwaitingRestore bool
 
+	// HasRun is true if the database may hold data. The server sets it once the node
+	// reports the database as running or provisioned, and never clears it.
+	HasRun bool
+
 	// As last reported by the node.
-	Running, HasRun bool
-	Message         string
-	Usage           api.DatabaseUsage
-	ReportedAt      int64
+	Running    bool
+	Message    string
+	Usage      api.DatabaseUsage
+	ReportedAt int64 // when the server stored that report
 
 	ProvisionedBy  string // ID of the last db.provision command known to be applied
 	PasswordStale  bool   // the node may not have the current password
@@ -51,7 +55,7 @@ type Record struct {
 	// precedence over what the node reported, so a state such as "restoring" lasts
 	// until the operation ends.
 	State                    api.DatabaseState
-	NodeActive, NodeDraining bool
+	NodeActive, NodeDraining bool // if the node is not active (e.g. revoked), State is "lost"
 }
 
 const selectRecords = `
@@ -187,9 +191,9 @@ func (r Record) RequireState(states ...api.DatabaseState) error {
 	case api.DatabaseFailed:
 		problem = fmt.Sprintf("could not be created; run `beckon db start %s` to try again", r.Name)
 	case api.DatabaseLost:
-		problem = fmt.Sprintf("was lost with node %s; if that machine is joining again with --replaces, wait for it "+
-			"to take the database over; otherwise remove it, then run `beckon db create --from-backup`",
-			r.Node)
+		problem = fmt.Sprintf("was lost with node %s; if that machine is joining again with a token from "+
+			"`beckon token create --replaces`, wait for it to take over the database; "+
+			"otherwise run `beckon db remove %s`, then `beckon db create --from-backup`", r.Node, r.Name)
 	case api.DatabaseRemoved:
 		problem = "was removed; recover it with `beckon db create --from-backup`"
 	}

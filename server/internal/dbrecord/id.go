@@ -7,8 +7,8 @@ import (
 	"github.com/beckon-fleet/beckon/server/internal/vault"
 )
 
-// idMACDigits is how many hex digits at the end of an ID authenticate it. They replace
-// random digits of the UUID.
+// idMACDigits is the length, in hex digits, of the MAC at the end of a database ID. The
+// MAC replaces random digits of the UUID.
 const idMACDigits = 12
 
 // NewID returns the ID of a new database. It ends with a MAC of the database's name, so

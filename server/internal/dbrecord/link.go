@@ -49,14 +49,15 @@ func (r Record) checkLink(app string) error {
 	case r.AwaitingRestore:
 		return api.Errorf(api.InvalidState, "database %s is empty until its backup is restored; "+
 			"wait for the restore, or retry it with `beckon db restore %[1]s BACKUP`", r.Name)
-	case r.PasswordStale && r.CommandID == "":
+	case r.PasswordStale && r.CommandID == "": // no command that could apply the password is pending
 		return api.Errorf(api.InvalidState,
 			"database %s does not have its current password; apply it with `beckon db start %[1]s`", r.Name)
 	}
 	return nil
 }
 
-// AllowCommand returns the CLI command that allows app to link to the database.
+// AllowCommand returns the CLI command that allows app to link to the database, in
+// addition to the apps that are already allowed.
 func (r Record) AllowCommand(app string) string {
 	command := "beckon db update " + r.Name
 	for _, name := range append(slices.Clone(r.AllowedApps), app) {

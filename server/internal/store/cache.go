@@ -11,10 +11,12 @@ import (
 
 const (
 	maxCacheEntries = 1000
-	// maxCacheAge limits how long a write by another SQLite client can go unnoticed.
+	// maxCacheAge is how long a result of [Cached] is reused. Results expire because a
+	// write by another SQLite client does not invalidate them.
 	maxCacheAge = time.Minute
-	// cacheTopic is the bus topic of invalidations. The payload is empty, or a
-	// [Table], a space and a key.
+	// cacheTopic is the bus topic on which a server tells the other servers to discard
+	// their cached results. The payload is empty for [Tx.InvalidateCache]. For
+	// [Tx.MarkChanged], it is the [Table], a space and the key.
 	cacheTopic = "cache"
 )
 
@@ -81,8 +83,8 @@ func (t *Tx) InvalidateCache() {
 func (c *cache) subscribe(b *bus.Bus) {
 	c.bus, c.summaries, c.committing = b, map[any]*summaryState{}, map[change]int{}
 	b.Subscribe(cacheTopic, bus.Handler{
-		Receive: func(payload string) { c.addWriters(0, parseChanges(payload)) },
-		Resync:  func() { c.addWriters(0, []change{allChanged}) },
+		Receive: func(payload string) { c.recordWrite(0, parseChanges(payload)) },
+		Resync:  func() { c.recordWrite(0, []change{allChanged}) },
 	})
 }
 
@@ -108,21 +110,21 @@ func (c *cache) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, done fun
 		if err == nil && tx.invalidatesCache {
 			changes := slices.Collect(maps.Keys(tx.changes))
 			attempts = append(attempts, changes)
-			c.addWriters(1, changes)
+			c.recordWrite(1, changes)
 		}
 		return err
 	}
 	return wrapped, func() {
 		for _, changes := range attempts {
-			c.addWriters(-1, changes)
+			c.recordWrite(-1, changes)
 		}
 	}
 }
 
-// addWriters discards the cached results and records that a write with the given
+// recordWrite discards the cached results and records that a write with the given
 // changes is about to commit (n is 1), has ended (-1), or was committed by another
 // server (0).
-func (c *cache) addWriters(n int, changes []change) {
+func (c *cache) recordWrite(n int, changes []change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.version, c.writers, c.entries = c.version+1, c.writers+n, nil

@@ -73,7 +73,7 @@ func (g *groupCommitter) run() {
 			go g.run()
 		}
 	}()
-	g.commitSeparately()
+	g.commitSeparately() // finish the batch that runtime.Goexit interrupted, if any
 	for u := range g.queue {
 		g.batch = g.collectBatch(u)
 		if err := g.commit(g.batch); err != nil {

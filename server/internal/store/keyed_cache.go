@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	// maxKeyedAge limits how long a manual edit of the database can go unnoticed.
+	// maxKeyedAge is how long a [KeyedCache] entry is used before it is loaded again.
+	// Entries expire because a manual edit of the database does not invalidate them.
 	maxKeyedAge = 5 * time.Minute
-	// keyedTopic is the bus topic of invalidations. The payload is the cache's
-	// name, a space and the key.
+	// keyedTopic is the bus topic on which a server tells the other servers to discard
+	// a [KeyedCache] entry. The payload is the cache's name, a space and the key.
 	keyedTopic = "keyed"
 )
 
@@ -53,7 +54,8 @@ func (name KeyedCache[T]) Get(
 		s.keyed.fill(k, entry, value, err == nil)
 		return value, err
 	}
-	// A client error, such as "not found", is a valid result to compare with.
+	// VerifyCacheHits is on, so compare the cached value with the loaded one. A client
+	// error, such as "not found", is a valid result to compare with.
 	querySucceeded := err == nil || api.AsError(err).Code.Status() < http.StatusInternalServerError
 	if querySucceeded && !reflect.DeepEqual(cached, value) &&
 		s.bus.Sync(ctx) == nil && s.keyed.current(k, entry) {
@@ -100,10 +102,11 @@ func (s *Store) VerifyCacheHits(verify bool) { s.keyed.verify.Store(verify) }
 
 type inSyncKey struct{}
 
-// SyncCaches lets several reads of a [KeyedCache] share one [bus.Bus.Sync]. Reads
-// that use the returned context may miss what other servers commit after this
-// call, so use it only for a request that does not wait. It returns ctx itself
-// if that came from SyncCaches.
+// SyncCaches waits for the cache invalidations of other servers ([bus.Bus.Sync]) and
+// returns a context in which [KeyedCache.Get] does not wait for them again. Reads that
+// use this context may miss what other servers commit after this call, so do not use
+// it for the duration of a long poll or a stream. If ctx already came from SyncCaches,
+// it is returned unchanged.
 func (s *Store) SyncCaches(ctx context.Context) context.Context {
 	if !s.bus.MultiServer() || ctx.Value(inSyncKey{}) != nil {
 		return ctx
@@ -228,6 +231,8 @@ func (c *keyedEntries) wrapWrite(fn func(*Tx) error) (wrapped func(*Tx) error, d
 	}
 }
 
+// beginWrite makes readers bypass the changed keys until endWrite is called. It
+// discards their entries, except for the values that [KeyedCache.Apply] will update.
 func (c *keyedEntries) beginWrite(changes []keyedChange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -239,14 +244,16 @@ func (c *keyedEntries) beginWrite(changes []keyedChange) {
 	}
 }
 
-// endWrite undoes beginWrite. If committed is true, the transaction committed on its
-// first attempt and its changes are applied. Otherwise the values are discarded.
-func (c *keyedEntries) endWrite(changes []keyedChange, committed bool) {
+// endWrite lets readers use the changed keys again. If the transaction committed on its
+// first attempt, endWrite updates the cached values as requested by [KeyedCache.Apply].
+// Otherwise it discards them, because changes may include those of an attempt that was
+// rolled back.
+func (c *keyedEntries) endWrite(changes []keyedChange, committedFirstTry bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, change := range changes {
 		k := change.key
-		if e := c.entries[k]; e != nil && committed {
+		if e := c.entries[k]; e != nil && committedFirstTry {
 			c.entries[k] = &keyedEntry{change.apply(e.value), e.at}
 		} else {
 			delete(c.entries, k)

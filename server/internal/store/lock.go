@@ -89,7 +89,7 @@ func (l *Lock) Release() {
 		l.postgres.release()
 	}
 	if l.sqlite != nil {
-		os.Remove(l.sqlite.Name()) // a rejected start or restore must not leave it behind
+		os.Remove(l.sqlite.Name()) // a rejected start or restore must not leave the file behind
 		unlockFile(l.sqlite)
 	}
 	if l.dir != nil {
@@ -100,8 +100,8 @@ func (l *Lock) Release() {
 
 func unlockFile(file *os.File) {
 	file.Truncate(0)
-	// Closing is not enough: a child process shares the descriptor, and with
-	// it the lock, between fork and exec.
+	// Unlock explicitly. Closing the file would not release the lock while a child
+	// process has a copy of the descriptor, as it does between fork and exec.
 	syscall.Flock(int(file.Fd()), syscall.LOCK_UN)
 	file.Close()
 }
@@ -127,7 +127,7 @@ func lockFile(path string) (*os.File, error) {
 		file.Close()
 		return lockFile(path)
 	}
-	// The process ID is only for error messages, so a full disk is not an error.
+	// The process ID is only for error messages, so a failure to write it is ignored.
 	if file.Truncate(0) == nil {
 		file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}

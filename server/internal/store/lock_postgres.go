@@ -22,8 +22,8 @@ const (
 )
 
 // lockSessionSettings configures the session that holds the lock. lock_timeout
-// gives the session of a server that has just exited time to go away. The TCP
-// settings free the lock about 30 seconds after its host becomes unreachable.
+// allows time for PostgreSQL to release the lock of a server that has just exited. The
+// TCP settings free the lock about 30 seconds after its holder becomes unreachable.
 const lockSessionSettings = `
 	SET lock_timeout = '2s';
 	SET statement_timeout = 0;

@@ -63,8 +63,9 @@ func ignoreNewerCompatible(known []migration, applied map[string]string) {
 // migrateOnline applies migrations while other servers may be using the database.
 //
 // A statement that waits for a table lock blocks all later queries of that table. The
-// migrations therefore give up quickly, before PostgreSQL would look for a deadlock and
-// possibly abort a request instead, and are tried again.
+// migrations therefore use a short lock timeout and are retried. The timeout expires
+// before PostgreSQL checks for deadlocks, a check that could abort another server's
+// transaction instead of the migration.
 func (s *Store) migrateOnline(ctx context.Context, pending []migration) error {
 	for attempt := 1; ; attempt++ {
 		err := s.withMigrationLock(ctx, func(tx *Tx) error {
@@ -92,8 +93,8 @@ func (s *Store) migrateOnline(ctx context.Context, pending []migration) error {
 }
 
 // prepareMigrations checks that the running servers can use the schema after the
-// migrations, and limits how long tx can block them. A server that starts later waits
-// for the migration lock, and then checks the schema itself.
+// migrations, and limits how long tx can block their queries. A server that starts
+// later waits for the migration lock, and then checks the schema itself.
 func prepareMigrations(tx *Tx, pending []migration) error {
 	newest := pending[len(pending)-1].number
 	var oldest int // schema version of the oldest server

@@ -38,7 +38,7 @@ func (s *Store) Mutate(ctx context.Context, fn func(*Tx) error) error {
 		defer release()
 	}
 	return s.commit(ctx, func(tx *Tx) error {
-		tx.AfterCommit(release) // before the other callbacks, which may be slow
+		tx.AfterCommit(release) // free the slot before the other callbacks, which may be slow
 		if preCommit.pending() {
 			if err := s.dialect.lockMutations(tx); err != nil {
 				return err

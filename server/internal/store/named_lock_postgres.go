@@ -78,8 +78,8 @@ func (l *remoteLocks) connect(ctx context.Context) (*lockSession, error) {
 	if l.session != nil && l.session.ctx.Err() == nil {
 		return l.session, nil
 	}
-	// Use the store's application name, so that the leader can find and terminate
-	// this session if the server freezes.
+	// Use the store's application name, so that the leader (the server that holds the
+	// leader lock) can find and terminate this session if this server freezes.
 	config, err := l.database.connector.config(l.database.url)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (s *lockSession) acquire(ctx context.Context, name string, mode LockMode) (
 	}
 	release = func() {
 		for i := taken - 1; i >= 0; i-- {
-			_, _ = s.query(steps[i].release, name) // a failure releases all locks
+			_, _ = s.query(steps[i].release, name) // on failure, query closes the session, which unlocks
 		}
 	}
 	for attempt := 0; taken < len(steps) && err == nil; attempt++ {

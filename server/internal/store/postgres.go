@@ -58,9 +58,10 @@ const (
 // lockMutations takes an advisory lock before the transaction's snapshot, so that
 // the transaction sees everything that committed while it waited.
 //
-// Any SELECT takes the snapshot, including one that waits for a lock. So this waits
-// for a session lock, restarts the still empty transaction, and then exchanges the
-// session lock for one that ends with the transaction, all in one round trip.
+// PostgreSQL takes the snapshot at the start of the first SELECT, even if that SELECT
+// then waits for a lock. lockMutations therefore waits for a session-level lock,
+// restarts the still empty transaction to get a new snapshot, and then exchanges the
+// session-level lock for a transaction-level one, all in one round trip.
 func (postgres) lockMutations(tx *Tx) error {
 	_, err := tx.Exec(`
 		SELECT pg_advisory_lock(` + mutationLock + `);

@@ -140,8 +140,8 @@ func (c *postgresConnector) dial(ctx context.Context, network, address string) (
 }
 
 // setUnreachable records whether the host has stopped responding. If it has, pending
-// and new operations fail at once. TCP alone would retransmit for 15 minutes, or wait
-// forever behind a proxy.
+// and new operations fail at once. Otherwise they would hang for the 15 minutes that TCP
+// retransmits, or forever if there is a proxy in front of the database.
 func (c *postgresConnector) setUnreachable(unreachable bool) {
 	var conns map[*pooledConn]bool
 	c.mu.Lock()

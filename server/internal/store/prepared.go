@@ -72,7 +72,7 @@ func (c *cachingConn) PrepareContext(ctx context.Context, query string) (driver.
 }
 
 // BeginTx implements [driver.ConnBeginTx]. Beginning or ending a read-only
-// transaction never blocks, so it skips the cost of watching ctx.
+// transaction never blocks, so it skips the cost of supporting cancellation.
 func (c *cachingConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	if opts.ReadOnly {
 		ctx = context.WithoutCancel(ctx)

@@ -50,7 +50,8 @@ func TestAgentRequestsDoNotScanTheFleet(t *testing.T) {
 	f.FlushAndSweep(t)
 
 	// run completes each node's command. It ignores the statements of the last node,
-	// because its result finishes the operation, which may read every node's rows once.
+	// whose result finishes the operation. That step runs only once, so it is allowed to
+	// read every node's rows.
 	statements := map[string]bool{}
 	run := func() {
 		t.Helper()

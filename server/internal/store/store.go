@@ -304,7 +304,8 @@ func (s *Store) QueryRow(ctx context.Context, query string, args ...any) Scanner
 		defer s.inFlight.Done()
 		queryCtx := ctx
 		if s.dialect.singleWriter() {
-			// Watching ctx takes two goroutines, which cost more than the query.
+			// On SQLite, a cancelable context starts two goroutines, which cost more
+			// than the query.
 			queryCtx = context.WithoutCancel(ctx)
 		}
 		return toAPIError(skipBrokenConns(func() error {

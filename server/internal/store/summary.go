@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// maxSummaryAge limits how long a manual edit of the database can go unnoticed.
+	// maxSummaryAge is how long a [Summary] is used before it is reloaded in full, which
+	// picks up manual edits of the database.
 	maxSummaryAge = 5 * time.Minute
 	// maxSummaryChanges limits the changes that are tracked between two reads of a
 	// summary. If there are more, the next read reloads the whole summary.
@@ -43,7 +44,7 @@ type Summary[S any] struct {
 
 // NewSummary defines a summary of tables. load builds it from all rows. update
 // replaces what s holds for the given keys of a table with their current rows, if
-// they have any. If update fails, it is called for the same keys again.
+// they have any. If update fails, the next read calls it for the same keys again.
 func NewSummary[S any](
 	load func(tx *Tx) (S, error), update func(tx *Tx, s S, table Table, keys []string) error, tables ...Table,
 ) *Summary[S] {
@@ -51,7 +52,7 @@ func NewSummary[S any](
 }
 
 // Read calls use with a summary that is at least as new as the snapshot of tx.
-// Calls of use are serialized. The function must not retain the summary or do I/O.
+// Calls of use are serialized, and use must not retain the summary or do I/O.
 //
 // The cached summary is bypassed in a write transaction, and on a server that may
 // have missed another server's change. In those cases, Read calls use with the result

@@ -142,7 +142,7 @@ func IDTime(id string) time.Time {
 func (t *Tx) ClampMillis(at time.Time) int64 { return max(0, min(at.UnixMilli(), t.Now.UnixMilli())) }
 
 // AfterCommit schedules fn to run once the transaction is durable, for example to
-// nudge an agent. fn does not run if the transaction fails.
+// notify an agent of the change. fn does not run if the transaction fails.
 func (t *Tx) AfterCommit(fn func()) { t.afterCommit = append(t.afterCommit, fn) }
 
 // IncrementCounter increments the named counter in [Stats] if the transaction commits.
