@@ -160,7 +160,8 @@ func TestEachRequestIsAuditedOnce(t *testing.T) {
 		if rejected {
 			rejections++
 			outcome = string(got.problem(t).Code)
-			changed = changed && outcome != string(api.ApprovalCodeWrong) // a wrong approval code counts an attempt
+			// A wrong approval code only increments the attempt count.
+			changed = changed && outcome != string(api.ApprovalCodeWrong)
 		}
 		switch {
 		case got.StatusCode >= 500, got.StatusCode >= 400 && changed, method == "GET" && changed:

@@ -165,8 +165,7 @@ func fallbackHint(source fs.FS) string {
 		return prefix + "to deploy " + files[0] + ", use -f or --git instead of --build"
 	}
 	if reason, _ := staticsite.Detect(source); reason != "" {
-		return "; buildpacks were used because no static site was detected (" + reason + "): " +
-			"to build one, set --strategy static"
+		return "; buildpacks were used because the source was not detected as a static site (" + reason + ")"
 	}
 	return ""
 }

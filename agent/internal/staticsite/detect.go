@@ -188,15 +188,15 @@ func (p project) siteReason() string {
 
 // Detect reports whether src is a static site, and the reason for that conclusion. An
 // application with a server of its own is not a static site. The reason is empty if
-// nothing in src suggests a site.
+// nothing in src suggests a site. If an invalid package.json prevents detection, the
+// reason is the parse error.
 func Detect(src fs.FS) (reason string, ok bool) {
 	p, err := loadProject(src)
 	site := p.siteReason()
-	if err != nil {
-		if !p.has("index.html") {
-			return err.Error(), false
-		}
+	if err != nil && p.has("index.html") {
 		site = "found index.html" // the build reports the error
+	} else if err != nil && !p.has(serverFiles...) {
+		return err.Error(), false
 	}
 	if server := p.serverReason(); site != "" && server != "" {
 		return server, false

@@ -126,19 +126,22 @@ func testPlainHTML(s site) {
 // testUploadedOutput builds a source that contains the output of an earlier build.
 func testUploadedOutput(s site) {
 	const writeElsewhere = "mkdir www && echo new > www/index.html"
-	const staleError = "the build created www/index.html and did not change dist/index.html"
+	const staleError = "the build wrote www/index.html and did not change dist/index.html"
 	for _, test := range []struct{ command, outputDir, want string }{
 		{writeElsewhere, "", staleError},
+		{"echo new > site/index.html", "", "the build wrote site/index.html"},
 		{writeElsewhere, "dist", "Serving dist"},
 		{writeElsewhere + " && echo new > dist/index.html", "", "Serving dist"},
 		{"mkdir dist/docs && echo new > dist/docs/index.html", "", "Serving dist"},
 	} {
 		in := input(api.StaticSettings{BuildCmd: test.command, OutputDir: test.outputDir})
-		log, err := s.build(in, files{"dist/index.html": "old", "src/index.html": "template"})
-		if (err != nil) != (test.want == staleError) || !strings.Contains(log, test.want) {
+		log, err := s.build(in, files{"dist/index.html": "old", "site/index.html": "old"})
+		if (err == nil) != strings.HasPrefix(test.want, "Serving") || !strings.Contains(log, test.want) {
 			s.t.Errorf("build with %+v = %v:\n%s", test, err, log)
 		}
 	}
+	// Without a build command, the uploaded index.html is the site.
+	s.mustBuild(input(api.StaticSettings{InstallCmd: writeElsewhere}), files{"index.html": "home"})
 }
 
 func testFailures(s site) {

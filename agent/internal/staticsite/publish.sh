@@ -26,15 +26,17 @@ fail() {
 }
 
 # check_not_stale fails if the build left the index.html in $dir unchanged and
-# created one in another directory, which is then likely to be the real output.
+# created or changed one in another directory, which is then likely to be the real
+# output. It compares contents, because a cached build has old modification times.
 check_not_stale() {
+	[ "$dir" != . ] || return 0 # a candidate only if there is no build command
 	cmp -s "$dir/index.html" "/source/$dir/index.html" || return 0
-	created=$(find . -mindepth 1 -maxdepth 5 \( -name node_modules -o -name '.*' -o -path "./$dir" \) -prune \
+	written=$(find . -mindepth 1 -maxdepth 5 \( -name node_modules -o -name '.*' -o -path "./$dir" \) -prune \
 		-o -name index.html -print | sort | while read -r page; do
-		[ -e "/source/$page" ] || echo "${page#./}"
+		cmp -s "$page" "/source/$page" || echo "${page#./}"
 	done | head -n 1)
-	[ -z "$created" ] ||
-		fail "the build created $created and did not change $dir/index.html: set output_dir to the directory to serve"
+	[ -z "$written" ] ||
+		fail "the build wrote $written and did not change $dir/index.html: set output_dir to the directory to serve"
 }
 
 cd /app

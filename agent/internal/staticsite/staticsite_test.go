@@ -74,7 +74,7 @@ func TestDetectExplainsRejection(t *testing.T) {
 		"Nuxt builds a server by default":               nodeProject("nuxt", nil),
 		"the start script in package.json runs Node.js": {"index.html": "", "package.json": `{"scripts": {"start": "node a"}}`},
 		"invalid package.json":                          {"package.json": "{"},
-		"":                                              {"go.mod": ""},
+		"":                                              {"go.mod": "", "package.json": "{"},
 	} {
 		reason, ok := Detect(src.fs())
 		if reason, _, _ = strings.Cut(reason, ":"); ok || reason != want {

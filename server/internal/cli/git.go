@@ -44,7 +44,10 @@ specify new ones.
   beckon git login git@github.com:example/shop.git`,
 				ArgsUsage: "URL",
 				Flags: []urfave.Flag{
-					&urfave.StringFlag{Name: "username", Aliases: []string{"u"}, Usage: "Log in as `USER`", DefaultText: "git"},
+					&urfave.StringFlag{
+						Name: "username", Aliases: []string{"u"}, Usage: "Log in as `USER`",
+						DefaultText: "the user in the URL, the stored username, or git",
+					},
 					&urfave.BoolFlag{Name: "password-stdin", Usage: "Read the password or access token from stdin"},
 					&urfave.StringFlag{Name: "ssh-key", Usage: "Use the unencrypted private key in `FILE`"},
 					&urfave.StringFlag{

@@ -54,7 +54,7 @@ func serviceFlags(commandUsage string) []urfave.Flag {
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{
 			Name: "publish",
 			Usage: "Publish an app port on the node; `MAPPING` is [IP:]NODE_PORT:APP_PORT[/udp] or IP:NODE_PORT. " +
-				"The second form publishes the first --port that is not published yet. " +
+				"The second form publishes the first --port that no earlier --publish maps. " +
 				"Use \"\" to remove all mappings",
 		}),
 		cmdline.AllowEmptyItems(&urfave.StringSliceFlag{

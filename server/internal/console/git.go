@@ -20,7 +20,10 @@ var gitActions = map[string]anyAction{
 	"git/token": gitLoginAction("Add token", "Add an access token",
 		"For https and http URLs. The token needs only read access, and cannot be displayed again.",
 		"https://github.com/example",
-		form.Field{Name: "username", Label: "Username", Placeholder: "git"},
+		form.Field{
+			Name: "username", Label: "Username", Placeholder: "git",
+			Help: "If this is empty, an existing credential for the URL keeps its username.",
+		},
 		form.Field{Name: "password", Label: "Access token or password", Type: "password", Required: true}),
 	"git/ssh-key": gitLoginAction("Add SSH key", "Add an SSH key",
 		"The server generates a key pair and shows the public key, which you add to the repository as a deploy key.",

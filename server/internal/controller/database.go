@@ -72,7 +72,7 @@ func databaseDifferences(tx *store.Tx, nodeID string) (items []api.Difference, e
 		switch {
 		case r.NodeDraining:
 			change.Reason = "cannot be drained: a database stays on its node; " +
-				"remove it, and recreate it elsewhere with `beckon db create --from-backup`"
+				"remove the database, and recreate it elsewhere with `beckon db create --from-backup`"
 		case nodeID != "":
 			continue
 		case r.NameConflictNode != "":

@@ -85,17 +85,25 @@ func describeFailure(err error, l location) string {
 	case errors.As(err, new(*net.DNSError)):
 		return "the server cannot resolve the host name; check the URL"
 	case opErr != nil, netErr != nil && netErr.Timeout():
-		if l.scheme == "ssh" {
-			return fmt.Sprintf("%s is unreachable from the server; check the URL and firewall "+
-				"(SSH never uses a proxy, and a port requires the form ssh://USER@HOST:PORT/PATH)", l.address())
-		}
-		return fmt.Sprintf("%s is unreachable from the server; check the URL, firewall and proxy settings", l.address())
+		return l.address() + " is unreachable from the server; " + unreachableRemedy(l)
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
 		return "the connection closed early; try again"
 	case strings.Contains(err.Error(), "http redirect:"):
 		return "the host redirected to a location that is not allowed, such as a sign-in page; use the clone URL"
 	}
 	return "no valid response from a git server; check that this is the clone URL and that no proxy blocks it"
+}
+
+// unreachableRemedy tells the operator what to check if the host of l is unreachable.
+func unreachableRemedy(l location) string {
+	if l.scheme != "ssh" {
+		return "check the URL, firewall and proxy settings"
+	}
+	remedy := "check the URL and firewall (SSH never uses a proxy)"
+	if l.port == defaultPort(l.scheme) {
+		remedy += "; for another port, use the form ssh://USER@HOST:PORT/PATH"
+	}
+	return remedy
 }
 
 // remedy tells the operator how to give the server access to a repository.
