@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/beckon-fleet/beckon/agent/internal/retry"
@@ -47,6 +48,7 @@ func Install(ctx context.Context, cfg Config, opts InstallOptions) (Status, erro
 		return Status{}, err
 	}
 	in := installer{cfg: cfg, opts: opts}
+	before, _ := ReadStatus(cfg) // empty if the machine has not joined
 	// If configure stopped the service, start it again even after an error or interrupt.
 	if err = in.configure(ctx); err == nil || in.stopped {
 		err = errors.Join(err, service.Start(context.WithoutCancel(ctx)))
@@ -54,7 +56,7 @@ func Install(ctx context.Context, cfg Config, opts InstallOptions) (Status, erro
 	if err != nil {
 		return Status{}, err
 	}
-	return in.waitForHeartbeat(ctx)
+	return in.waitForHeartbeat(ctx, before.LastHeartbeatAt)
 }
 
 type installer struct {
@@ -215,8 +217,9 @@ func applyChanges(files service.Files, changes []service.Change, progress io.Wri
 }
 
 // waitForHeartbeat waits until the server has accepted a heartbeat from the
-// service's current process. It fails as soon as that process exits.
-func (in *installer) waitForHeartbeat(ctx context.Context) (Status, error) {
+// service's current process. It fails as soon as that process exits. previous is the
+// time of the last heartbeat before the installation, or nil.
+func (in *installer) waitForHeartbeat(ctx context.Context, previous *time.Time) (Status, error) {
 	deadline := time.Now().Add(in.opts.Timeout)
 	for invocation := ""; ctx.Err() == nil; retry.Sleep(ctx, 200*time.Millisecond) {
 		unit, err := service.ReadState(ctx)
@@ -232,12 +235,25 @@ func (in *installer) waitForHeartbeat(ctx context.Context) (Status, error) {
 		switch {
 		case err != nil:
 			return status, err
-		case status.LastHeartbeatAt != nil && service.Contains(status.PID):
+		case reachedServer(status, previous) && service.Contains(status.PID):
 			return status, nil
 		case time.Now().After(deadline):
+			reason := cmp.Or(status.LastFailure, "see `journalctl -u beckon-agent`")
+			if strings.Contains(reason, string(api.NodeUnknown)) {
+				reason += "; to join again, use a new token and add --rejoin"
+			}
 			return status, fmt.Errorf("the service is running and keeps trying, but has not reached %s within %v: %s",
-				status.Server, in.opts.Timeout, cmp.Or(status.LastFailure, "see `journalctl -u beckon-agent`"))
+				status.Server, in.opts.Timeout, reason)
 		}
 	}
 	return Status{}, ctx.Err()
+}
+
+// reachedServer reports whether status shows a working connection. The heartbeat at
+// previous, from before the installation, counts only if nothing has failed since.
+func reachedServer(status Status, previous *time.Time) bool {
+	if status.LastHeartbeatAt == nil {
+		return false
+	}
+	return status.LastFailure == "" || previous == nil || !status.LastHeartbeatAt.Equal(*previous)
 }

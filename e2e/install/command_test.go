@@ -151,6 +151,11 @@ func TestInstallCommand(t *testing.T) {
 		other.Stop()
 		wantFailure(t, m, "beckon-agent uninstall", "could not leave", "--force")
 		wantExactly(t, m, "systemctl is-active beckon-agent", "active")
+		wait.For(t, "the agent to notice that the server has stopped", func() error {
+			_, err := m.TryRun("beckon-agent status | grep '^last failure'")
+			return err
+		})
+		wantFailure(t, m, "beckon-agent install --timeout 2s", "has not reached") // without a restart
 		wantFailure(t, m, "beckon-agent install --no-databases --timeout 2s", "has not reached")
 		wantOutput(t, m, "beckon-agent uninstall --force", "beckon node remove moved", "To stop process apps")
 		m.Run("test ! -e /etc/beckon")
