@@ -211,6 +211,7 @@ func (p packageTest) removal() {
 	p.wantState("beckon", "enabled active")
 	p.wantState("beckon-agent", "enabled active")
 
+	p.run("ln -sf /usr/bin/beckon-agent /usr/local/bin/beckon-agent") // as after a one-line install
 	p.run("dpkg --purge beckon beckon-agent", "/var/lib/beckon ", "/var/lib/beckon-agent ")
 	p.wantExactOutput("find /etc /usr ! -path '*/beckon.service.d*' -name '*beckon*'", "")
 	p.run("test -n \"$(ls /var/lib/beckon-agent)\"; dpkg --install /new/beckon.deb")

@@ -81,7 +81,7 @@ become_root() {
 	trap 'rm -f "$wrapper"' EXIT
 	{
 		echo "rm -f \"\$0\""
-		for name in HTTPS_PROXY https_proxy NO_PROXY no_proxy \
+		for name in HTTPS_PROXY https_proxy NO_PROXY no_proxy DOCKER_HOST \
 			BECKON_PROXY BECKON_NO_PROXY BECKON_PROXY_CA BECKON_PROXY_CREDENTIALS \
 			BECKON_TRANSPORT BECKON_AGENT_STATE BECKON_NO_DATABASES BECKON_NO_MESH BECKON_NO_REMOTE_UPGRADES; do
 			value=
@@ -117,13 +117,15 @@ curl_config() {
 
 # download fetches the agent to $1. It resumes after interruptions, and gives up
 # after five attempts in a row without progress, or ten minutes of a busy server.
+# Each such attempt waits a minute longer for data, because a proxy may scan the whole
+# file before it forwards any of it.
 download() {
 	: >"$1"
 	failures=0 waits=0 received=0
 	while [ "$received" -lt "$size" ]; do
 		code=0
-		status=$(curl_config | curl -K - -fsSkg --connect-timeout 20 --speed-time 60 \
-			--max-filesize "$size" -C - -o "$1" -w '%{http_code}' "$source") || code=$?
+		status=$(curl_config | curl -K - -fsSkg --connect-timeout 20 \
+			--speed-time "$((60 * (failures + 1)))" --max-filesize "$size" -C - -o "$1" -w '%{http_code}' "$source") || code=$?
 		before=$received
 		received=$(wc -c <"$1")
 		case $code:$status in

@@ -203,6 +203,11 @@ func TestInstallScript(t *testing.T) {
 				m.t.Errorf("the agent's environment lacks the restrictions:\n%s", out)
 			}
 		},
+		"sudo keeps the Docker socket": func(m *machine) {
+			m.fakeSudo()
+			m.setup = "export DOCKER_HOST=unix:///run/podman/podman.sock"
+			m.install("", 7, "DOCKER_HOST=unix:///run/podman/podman.sock\n")
+		},
 		"sudo fails": func(m *machine) {
 			m.fakeCommand("id", "echo 1000")
 			m.fakeCommand("sudo", "echo wrong password; exit 1")
