@@ -124,8 +124,9 @@ func (m *NodeMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 
 // UnmarshalJSONFrom drops fields that are malformed or out of range. It returns an
 // error only in strict decoding, such as [UnmarshalStrict], so that one malformed
-// entry does not cause the whole list of instances to be dropped. [Metrics.UnmarshalJSONFrom] then
-// removes the entries that have no valid deployment ID.
+// entry does not cause the whole list of instances to be dropped.
+// [Metrics.UnmarshalJSONFrom] then removes the entries that have no valid
+// deployment ID.
 func (m *InstanceMetrics) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	type plain InstanceMetrics
 	dropped, err := decodeLenient(in, (*plain)(m))

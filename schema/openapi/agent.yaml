@@ -618,9 +618,9 @@ paths:
         journal on disk
       description: Ack requests permission to run a command that the agent has saved
         in its journal on disk. A 200 response grants permission for one minute, and
-        the command can no longer expire or be canceled. After any other response
-        the command must not run. Ack is idempotent for the same agent session and
-        for later sessions that use the same journal. See PROTOCOL.md, "Acknowledgement".
+        the command can no longer expire or be canceled. The command must not run
+        without a 200 response. Ack is idempotent for the same agent session and for
+        later sessions that use the same journal. See PROTOCOL.md, "Acknowledgement".
       parameters:
         - $ref: '#/components/parameters/X-Protocol'
         - $ref: '#/components/parameters/X-Agent-Version'
@@ -4099,7 +4099,7 @@ components:
       properties:
         context:
           $ref: '#/components/schemas/Archive'
-          description: Source directory, uploaded with encrypt=true.
+          description: Archive of the source directory, uploaded by PutFile with encrypt=true.
         git:
           $ref: '#/components/schemas/GitSource'
           description: Repository that the server fetches on each deploy.
@@ -4362,7 +4362,8 @@ components:
           description: Why the collector is failing. Truncated to 512 bytes.
     Command:
       description: Command is the signed document that instructs a node to do something.
-        Its envelope tag is beckon-command:v1.
+        It is sent in an Envelope, whose signature input starts with the tag beckon-command:v1.
+        See PROTOCOL.md, "Envelopes".
       type: object
       required:
         - id

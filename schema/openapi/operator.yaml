@@ -12714,7 +12714,7 @@ components:
       properties:
         context:
           $ref: '#/components/schemas/Archive'
-          description: Source directory, uploaded with encrypt=true.
+          description: Archive of the source directory, uploaded by PutFile with encrypt=true.
         git:
           $ref: '#/components/schemas/GitSource'
           description: Repository that the server fetches on each deploy.
@@ -17275,9 +17275,10 @@ components:
           type: boolean
           description: Whether the request was denied.
     NodeSelector:
-      description: 'NodeSelector selects the nodes that a secret set or grant applies
-        to: the listed nodes plus those matching the labels. An empty selector matches
-        no nodes.'
+      description: 'NodeSelector selects the nodes that a SecretSet, an SSH access
+        Grant or an agent upgrade applies to: the listed nodes plus those matching
+        the labels. An empty selector matches no nodes, and Kubernetes clusters never
+        match.'
       type: object
       properties:
         nodes:
@@ -18511,9 +18512,9 @@ components:
           description: Secret that is also entered at the git host. It is never returned.
         allow_host_access:
           type: boolean
-          description: Let a push deploy a spec that has host access, which gives
-            everyone who can push root access to the app's nodes. Requires the admin
-            scope.
+          description: Let a push deploy a spec that has host access. Anyone who can
+            push to the repository can then get root on the app's nodes. Requires
+            the admin scope.
       additionalProperties: false
     Readiness:
       description: Readiness is a probe that the agent runs from outside an instance,

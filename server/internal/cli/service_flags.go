@@ -172,8 +172,8 @@ func (inv *invocation) applyPortFlags(s *api.Service) (err error) {
 const loopback = "127.0.0.1"
 
 // publishPorts applies addresses, the values of --publish, to the app's ports. An
-// address without an app port (IP:NODE_PORT) applies to the first port that is not
-// published yet. Any remaining ports get a free port on the node's loopback address.
+// address without an app port (IP:NODE_PORT) applies to the first port that no earlier
+// address maps. Any remaining ports get a free port on the node's loopback address.
 func publishPorts(ports []api.Port, addresses []string) (result []api.Port, err error) {
 	remaining := slices.Clone(ports)
 	for _, text := range addresses {
