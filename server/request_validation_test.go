@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/beckon-fleet/beckon/api"
 	"github.com/beckon-fleet/beckon/server/internal/servertest"
@@ -30,7 +31,10 @@ func listPaths(t *testing.T) (paths []string) {
 
 func TestListCursors(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, Config{})
+	// Stop the clock. Otherwise a background job could add an event, such as a node going
+	// offline, between two listings.
+	now := time.Now()
+	s := startServer(t, Config{Clock: func() time.Time { return now }})
 	for _, name := range []string{"web", "db"} {
 		nodeID, _ := s.join(name)
 		s.asAdmin("PUT", "/api/v1/apps/"+name, deployBodyWithRoute(name, "web"))
