@@ -206,7 +206,10 @@ func TestInstallScript(t *testing.T) {
 		"sudo keeps the Docker socket": func(m *machine) {
 			m.fakeSudo()
 			m.setup = "export DOCKER_HOST=unix:///run/podman/podman.sock"
-			m.install("", 7, "DOCKER_HOST=unix:///run/podman/podman.sock\n")
+			out := m.install("", 7, "agent ran")
+			if !strings.Contains(out, "DOCKER_HOST=unix:///run/podman/podman.sock\n") {
+				m.t.Errorf("the agent's environment lacks DOCKER_HOST:\n%s", out)
+			}
 		},
 		"sudo fails": func(m *machine) {
 			m.fakeCommand("id", "echo 1000")
