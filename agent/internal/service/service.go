@@ -171,7 +171,7 @@ func (f Files) Apply(c Change) error {
 	if c.Content == nil {
 		return os.Remove(path)
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	if err := mkdirAllPublic(filepath.Dir(path)); err != nil {
 		return err
 	}
 	if c.Mode == fs.ModeSymlink {
@@ -183,6 +183,21 @@ func (f Files) Apply(c Change) error {
 		return os.Rename(temp, path)
 	}
 	return durable.Write(path, c.Content, c.Mode)
+}
+
+// mkdirAllPublic creates missing directories with mode 0755, regardless of the umask.
+// A server on the same machine reads /etc/beckon as another user.
+func mkdirAllPublic(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := mkdirAllPublic(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o755)
 }
 
 // Environment returns the variables in the service's environment file. There are

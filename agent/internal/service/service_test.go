@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -83,6 +84,27 @@ func TestInstallAndUninstall(t *testing.T) {
 				t.Errorf("uninstall = %q, want %q", got, tt.uninstall)
 			}
 		})
+	}
+}
+
+func TestInstallCreatesDirectoriesRegardlessOfUmask(t *testing.T) {
+	f := newFiles(t, nil)
+	defer syscall.Umask(syscall.Umask(0o077))
+	if err := os.Mkdir(f.Root+"/usr", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	install(t, f, nil)
+	for path, want := range map[string]os.FileMode{
+		configDir: 0o755, "/usr/local": 0o755, "/usr/local/bin": 0o755, envFile: 0o600,
+		"/usr": 0o700, // an existing directory keeps its mode
+	} {
+		info, err := os.Stat(f.Root + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := info.Mode().Perm(); got != want {
+			t.Errorf("mode of %s = %v, want %v", path, got, want)
+		}
 	}
 }
 
