@@ -117,8 +117,8 @@ curl_config() {
 
 # download fetches the agent to $1. It resumes after interruptions, and gives up
 # after five attempts in a row without progress, or ten minutes of a busy server.
-# Each such attempt waits a minute longer for data, because a proxy may scan the whole
-# file before it forwards any of it.
+# The stall timeout grows by one minute after each attempt without progress, because a
+# proxy may scan the whole file before it forwards any of it.
 download() {
 	: >"$1"
 	failures=0 waits=0 received=0

@@ -189,6 +189,20 @@ func TestInstallScript(t *testing.T) {
 			m.setup = `mount -t tmpfs -o size=32k none "$TMPDIR"`
 			m.install("", 1, "free some disk space")
 		},
+		"stall timeout grows after attempts without progress": func(m *machine) {
+			curl, err := exec.LookPath("curl")
+			if err != nil {
+				m.t.Fatal(err)
+			}
+			log := filepath.Join(m.bin, "timeouts")
+			m.fakeCommand("curl", fmt.Sprintf(`echo "$*" | grep -o 'speed-time [0-9]*' >>%q; exec %q "$@"`, log, curl))
+			m.serveAgent = respond(http.StatusGatewayTimeout, 2)
+			m.install("", 0, "agent ran")
+			const want = "speed-time 60\nspeed-time 120\nspeed-time 180\n"
+			if got, err := os.ReadFile(log); string(got) != want {
+				m.t.Errorf("curl's timeouts = %q, %v; want %q", got, err, want)
+			}
+		},
 		"sudo keeps the arguments": func(m *machine) {
 			m.fakeSudo()
 			m.install(`--label "a=it's  \$x" '' b`, 7,
