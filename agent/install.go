@@ -249,8 +249,9 @@ func (in *installer) waitForHeartbeat(ctx context.Context, previous *time.Time) 
 	return Status{}, ctx.Err()
 }
 
-// reachedServer reports whether status shows a working connection. The heartbeat at
-// previous, from before the installation, counts only if nothing has failed since.
+// reachedServer reports whether the agent has reached the server. previous is the time
+// of the last heartbeat before the installation. That heartbeat counts only if the
+// agent has reported no error since.
 func reachedServer(status Status, previous *time.Time) bool {
 	if status.LastHeartbeatAt == nil {
 		return false
