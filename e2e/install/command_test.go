@@ -152,7 +152,7 @@ func TestInstallCommand(t *testing.T) {
 		wantFailure(t, m, "beckon-agent uninstall", "could not leave", "--force")
 		wantExactly(t, m, "systemctl is-active beckon-agent", "active")
 		wait.For(t, "the agent to notice that the server has stopped", func() error {
-			_, err := m.TryRun("beckon-agent status | grep '^last failure'")
+			_, err := m.TryRun("beckon-agent status | grep '^last failure .*connection refused'")
 			return err
 		})
 		wantFailure(t, m, "beckon-agent install --timeout 2s", "has not reached") // without a restart
