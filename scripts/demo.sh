@@ -178,7 +178,9 @@ build_app() {
 build_image() {
 	image=beckon-demo:${dir##*.}
 	mkdir "$dir/app/data" # a volume mounted here inherits the owner
-	tar -C "$dir/app" --owner 65534 --group 65534 -c demoweb data |
+	# Status 1 means that a file changed while tar read it. Nothing writes to these files,
+	# but fuse-overlayfs can update the timestamps of a new directory late.
+	{ tar -C "$dir/app" --warning=no-file-changed --owner 65534 --group 65534 -c demoweb data || (($? == 1)); } |
 		docker import --change 'ENTRYPOINT ["/demoweb"]' --change 'EXPOSE 8080' \
 			--change 'USER 65534:65534' - "$image" >/dev/null
 	docker tag "$image" beckon-demo:latest
